@@ -15,16 +15,17 @@ from aeorsync.storage.snapshots.timeline import timelines
 from aeorsync.storage.tree.views import View
 
 _PAUSE_MS: Final = 60_000
-"""Files that arrive without so long a pause between them belong to one upload."""
+"""Files that arrive with gaps of at most this length belong to the same upload."""
 
 
 def earliest_time(
     view: View, path: TreePath, when_ms: int, found: Sequence[Then], access: Access
 ) -> int | None:
-    """Return the earliest useful time if a path had never had a file by ``when_ms``; else None.
+    """Return the earliest useful restore time if a path had no file up to ``when_ms``.
 
-    That is when its first upload was complete, or just before one of those files was changed.
-    ``found`` is what differs from ``when_ms``. Blocking.
+    The result is the time when the first upload was complete, or just before one of its files was
+    changed. It is None if the path had had a file. ``found`` lists the differences from
+    ``when_ms``. Blocking.
     """
     later = {one.path for one in found if one.was is None and one.is_known}
     if not later or any(one.was is not None and one.was.kind != Kind.DIRECTORY for one in found):
@@ -35,7 +36,7 @@ def earliest_time(
         if is_directory or not access.may(from_key(key), Op.READ):
             continue
         is_live = any(not version.deleted for version in entry.versions)
-        # A live file that is not among the later ones was moved here, or its past is not known.
+        # A live file that is not in `later` was moved here, or its history is unknown.
         if (
             line.present
             or line.replaced
@@ -50,7 +51,11 @@ def earliest_time(
 
 
 def _end_of_first_upload(spans: Sequence[tuple[int, int]]) -> int | None:
-    """``spans`` say when the first version of each file arrived and ended (0: never), in order."""
+    """Return the time at which the first upload was complete.
+
+    ``spans`` is sorted and holds the start and end time of each file's first version. An end time
+    of 0 means that the version is still current.
+    """
     last, ended = None, None
     for arrived, until in spans:
         if last is not None and (arrived - last > _PAUSE_MS or (ended and arrived >= ended)):

@@ -55,7 +55,7 @@ _STORE_IGNORE_FILE: Final = _STORE + IGNORE_FILE.encode()
 class _Predecessor(msgspec.Struct, frozen=True, gc=False):
     """The version that the entry of a path replaced."""
 
-    n: int  # the second half of its dot
+    n: int  # the second component of the version's dot
     key: bytes
 
 
@@ -75,9 +75,9 @@ class ChangeReader:
         self._past_reader = PastReader(view, before_ms)
         self._live = Finder(view.head.root, view.cache.read)
         self._tombstones = Finder(view.head.graves, view.cache.read)
-        self._keys: list[bytes] = []  # of all paths that count
-        self._last: list[FileChange] = []  # counts only until the past of its path is read
-        self._past: list[FileChange] = []  # of the paths that were read
+        self._keys: list[bytes] = []  # keys of all included paths
+        self._last: list[FileChange] = []  # each is valid only until its path's history is read
+        self._past: list[FileChange] = []  # changes of the paths whose history was read
         self._previous_ms: dict[bytes, int] = {}  # see `PathPast`
         self._dropped_ms = 0  # changes up to this time were dropped from memory
         # Unread paths, sorted by their bound, or for each incarnation by their predecessor's dot.
@@ -109,7 +109,10 @@ class ChangeReader:
         ]
 
     def read_more(self, versions: int, check: Callable[[], object] = lambda: None) -> None:
-        """Read about so many more past versions; ``check`` may raise to stop before a path."""
+        """Read approximately ``versions`` more past versions.
+
+        ``check`` is called before each path and may raise an exception to cancel the work.
+        """
         goal = self.version_count + versions
         while self.version_count < goal and not self.is_finished:
             check()
@@ -143,7 +146,7 @@ class ChangeReader:
             heappush(self._incarnations, (-bound_ms, incarnation))
 
     def _read_path(self, key: bytes) -> int:
-        """Read the past of a path, unless that was done; return `PathPast.previous_ms`."""
+        """Read a path's history if it is still unread, and return `PathPast.previous_ms`."""
         if key not in self._previous_ms:
             past = self._past_reader.read(key, self._entry(key))
             self._past += past.changes
@@ -228,9 +231,10 @@ class ChangeReader:
             self._add_without_base(key, version, when)
 
     def _add_without_base(self, key: bytes, version: Version, when: int) -> None:
-        """Add a version that is new, restored or moved here: only the path's past says which.
+        """Add a version that is new, restored or moved here.
 
-        One path of each commit is read, and stands for the others until they are read, too.
+        Only the path's history distinguishes these cases. One path per commit is read as a sample,
+        and its result is assumed for the other paths until they are read too.
         """
         if when not in self._samples and len(self._samples) < _MAX_SAMPLES:
             known = len(self._past)
@@ -262,9 +266,9 @@ class ChangeReader:
 
 
 def _is_left_out(key: bytes, version: Version, *, is_private: bool) -> bool:
-    """Whether a path is a record of a private folder, or in one below the directory.
+    """Whether a path is a private folder's record, or is in a nested private folder.
 
-    A restore of the directory would not touch these.
+    A restore of the directory would not change these paths.
     """
     if _STORE_RECORDS in key or key.endswith(_STORE_IGNORE_FILE):
         return True

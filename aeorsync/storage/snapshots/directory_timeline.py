@@ -1,7 +1,8 @@
 """Builds one page of the timeline of a directory.
 
-A page has as many complete entries as a bounded amount of work finds, and at least one. So in a
-large directory it may be shorter than asked. Only paths that the key may read count, also as work.
+A page contains as many complete entries as a bounded amount of work can find, and at least one. In
+a large directory, a page may therefore be shorter than requested. Only paths that the API key may
+read are included or counted as work.
 """
 
 import sys
@@ -24,7 +25,7 @@ from aeorsync.storage.tree.views import View
 FIRST_VERSIONS: Final = 1000
 """Past versions that are read before the first attempt to fill a page."""
 PAGE_WORK: Final = 100_000
-"""Work after which a page that is not full is returned: an entry counts 1, a past version 4."""
+"""Work limit after which a partial page is returned. An entry costs 1, a past version 4."""
 _VERSION_WORK: Final = 4
 _GROWTH: Final = 3
 _SAMPLES: Final = 8
@@ -35,7 +36,7 @@ class TimelinePage(NamedTuple):
     """Entries of a timeline, newest first."""
 
     groups: list[Group]
-    has_more: bool  # whether there may be older ones
+    has_more: bool  # whether older entries may exist
 
 
 def timeline_page(
@@ -47,9 +48,9 @@ def timeline_page(
     *,
     check: Callable[[], object] = lambda: None,
 ) -> TimelinePage | None:
-    """Return the newest entries before a time; None if no directory is known there. Blocking.
+    """Return the newest entries before a time, or None if the directory is unknown.
 
-    ``check`` is called now and then, and may raise to stop the work.
+    ``check`` is called periodically and may raise an exception to cancel the work. Blocking.
     """
     before_ms = sys.maxsize if before_ms is None else before_ms
     # The second half of a rename may lie after that time.
@@ -86,7 +87,7 @@ def _complete(groups: list[Group], horizon: int) -> list[Group]:
 
 
 def _is_directory(view: View, path: TreePath, access: Access) -> bool:
-    """Whether a path is or was a directory that the key may know of."""
+    """Whether a path is or was a directory that is visible to the API key."""
     may_read_inside = access.may_enter(path) and access.may_inside(path, Op.READ)
     if not (may_read_inside or access.may(path, Op.READ)):
         return False
@@ -100,9 +101,10 @@ def _is_directory(view: View, path: TreePath, access: Access) -> bool:
 def _with_moves_out(
     view: View, directory: TreePath, access: Access, changes: list[FileChange]
 ) -> list[FileChange]:
-    """Return the changes, with renames in place of deletions that moved a file elsewhere.
+    """Return the changes, with a rename in place of each deletion caused by a move out.
 
-    Among many deletions of the same seconds, a few are looked up, and all only if these differ.
+    Deletions that are close in time are sampled. Each deletion is looked up only if the samples
+    disagree.
     """
     if directory == ROOT:
         return changes

@@ -1,7 +1,7 @@
 """Finds the paths that a file, or a directory and its contents, had before they were moved.
 
-Versions stay under the path at which they were written, so a purge of the present path leaves
-them. They are only listed: another file may have an earlier path by now.
+Versions stay under the path at which they were written, so a purge of the current path does not
+remove them. Earlier paths are only listed, because another file may now use such a path.
 """
 
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ def earlier_paths(view: View, path: TreePath) -> list[TreePath]:
 
 
 def _moves(view: View, path: TreePath) -> Iterator[Move]:
-    """Yield the moves that brought anything to a path or into it, directly or by other paths."""
+    """Yield the direct and indirect moves whose target is a path or lies below it."""
     waiting = list(move_records.arrivals_at(view, path))
     if (entry := view.entry(to_key(path))) is not None:
         created = visible_versions(entry).winner.created

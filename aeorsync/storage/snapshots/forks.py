@@ -50,12 +50,12 @@ from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View, below
 
 GONE = "\0gone"
-"""Content type of a deletion in a fork; no header can spell it."""
+"""Content type that marks a deletion in a fork. No HTTP header can contain this value."""
 _NOTHING = Content(content_hash(b""), 0)
 
 
 class ForkView(View):
-    """A view of a fork: its changes on top of the tree it began with."""
+    """A view of a fork: its changes layered over its base tree."""
 
     def __init__(self, view: View, fork: Fork) -> None:
         base = view.at(*fork.trees)
@@ -90,7 +90,7 @@ class ForkView(View):
         return self._base.entry(key) if entry is None else entry
 
     def changes(self, after: bytes) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
-        """Yield the keys behind ``after`` that were written, with their entries before and now."""
+        """Yield the written keys after ``after``, each with its base and current entry."""
         first = len(self._folder) + 1
         start = _over(self._folder, after)
         for key, _ in self._changed.live_items(start, self._folder + b"\x01"):
@@ -106,13 +106,14 @@ class ForkView(View):
 
 
 class ForkDraft(Draft):
-    """Turns edits of a fork into edits of the present tree, which holds its changes.
+    """Translates edits of a fork into edits of the current tree, which stores them.
 
-    It keeps no edits of its own: what only the present tree can do, such as `merge`, is refused.
+    This draft holds no edits of its own. It rejects operations that only the current tree
+    supports, such as `merge`.
     """
 
     def __init__(self, draft: Draft, fork: Fork) -> None:
-        """Start on a draft of the present tree, with the edits it has.
+        """Wrap a draft of the current tree, including its pending edits.
 
         Raises `NotFoundError` if the fork was deleted.
         """
@@ -162,7 +163,7 @@ class ForkDraft(Draft):
             text = f"{path[:100]}... is too long for a fork, where a path has up to {room} bytes"
             raise BadRequestError(text)
         if self._unwritten is not None:
-            # The record again, so that deleting the fork elsewhere is a conflict.
+            # Rewrite the record, so that deleting the fork on another node causes a conflict.
             self._draft.write(self._fork.path, state_of(self._unwritten))
             self._unwritten = None
         if context is not None:
@@ -185,10 +186,10 @@ class ForkDraft(Draft):
                 self._draft.write(target, state_of(version), own.context if own else (), version)
 
     def bury(self, tombstones: Iterable[Tombstone]) -> None:
-        """Do nothing: a fork keeps no former names of versions, so it deletes none by them."""
+        """Do nothing: a fork does not track former version names, so it cannot delete by them."""
 
     def may_collide(self, path: TreePath) -> None:
-        """Do nothing: a fork keeps no conflicts between a file and a folder of one name."""
+        """Do nothing: a fork does not track name conflicts between a file and a folder."""
 
     def _set(self, key: bytes, entry: Entry, via: int) -> None:
         del key, entry, via
@@ -204,18 +205,19 @@ class ForkDraft(Draft):
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """What promoting a fork did."""
+    """The result of promoting a fork."""
 
     paths: int
-    conflicts: int  # number of these that are in conflict, since the tree had changed them, too
-    private: list[TreePath]  # private folders that the fork had changed, which stay as they are
+    conflicts: int  # number of paths in conflict because the tree had also changed them
+    private: list[TreePath]  # private folders that the fork had changed; they are not promoted
 
 
 def promote(draft: Draft, fork: Fork) -> Promoted:
-    """Apply the changes of a fork to the present tree.
+    """Apply the changes of a fork to the current tree.
 
-    Where the tree has changed a path since the fork began, both versions stay, in conflict. The
-    fork itself stays, and so do private folders; if it has changed any, it keeps only that.
+    If the tree has changed a path since the fork was created, both versions are kept as a
+    conflict. The fork is not deleted, and private folders are not changed. If the fork has changed
+    any private folder, it retains only those changes.
     """
     base = draft.view.at(*fork.trees)
     folder = to_key(fork.folder)
@@ -245,7 +247,7 @@ def discard(draft: Draft, fork: Fork) -> None:
 
 
 def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool:
-    """Write one path of a fork, based on the versions in the tree that the fork began with.
+    """Write one path of a fork, based on the versions in the fork's base tree.
 
     Returns whether the path was written.
     """
@@ -261,7 +263,7 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
         return True
     lives = filter(None, map(draft.live, ancestors(path)))
     above = next(lives, None)
-    # If a file is in place of a parent folder, both are kept, as when two nodes make them.
+    # If a file occupies a parent folder's path, both are kept, as when two nodes create them.
     if (above is None or above.winner.kind == Kind.DIRECTORY) and parent(path) != ROOT:
         make_folder(draft, parent(path))
     sides = sorted((sight.winner, *sight.losers), key=lambda version: version.rank)
@@ -294,7 +296,7 @@ def _gone(state: State) -> State:
 
 
 def _as_seen(entry: Entry) -> Entry | None:
-    """Turn an entry of a fork's folder into the fork's entry; None if the path is unchanged."""
+    """Convert a stored change to the entry that the fork shows; None if unchanged."""
     versions = [version for version in entry.versions if not version.deleted]
     if not versions:
         return None

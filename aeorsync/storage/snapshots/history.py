@@ -1,4 +1,4 @@
-"""Lists the states of a path: in each snapshot and now, and its past versions.
+"""Lists the states of a path in each snapshot and in the current tree, and its past versions.
 
 The past versions include those that the file had under earlier names (`earlier_versions`).
 """
@@ -44,10 +44,10 @@ class History:
     steps: list[Step]  # all changes, newest first
     unseen: list[Snapshot]  # snapshots that were skipped, since their trees are incomplete here
     head: bytes  # root of the present live tree
-    # Versions that were replaced, deleted or given up, or are in conflict; newest first.
+    # Versions that were replaced, deleted or discarded, or are in conflict; newest first.
     past: list[PastVersion]
-    moves: list[Move]  # how what is at the path came there, the latest first
-    moved_to: TreePath | None  # where it went, if it has left the path by a move
+    moves: list[Move]  # the moves that brought the file to this path, newest first
+    moved_to: TreePath | None  # the destination, if the file was moved away from this path
 
 
 def history(repository: Repository, path: TreePath, access: Access = EVERYTHING) -> History:
@@ -76,15 +76,15 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
 
 
 def readable_target(view: View, path: TreePath, access: Access) -> TreePath | None:
-    """Return where what was at a path was moved; None if it was not, or that may not be read."""
+    """Return the destination of a moved path; None if it was not moved or is unreadable."""
     move = move_records.moved_to(view, path)
     return move.target if move is not None and access.may(move.target, Op.READ) else None
 
 
 def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[PastVersion]:
-    """Yield the kept versions that the file at a path had under earlier names.
+    """Yield the retained versions that the file at a path had under earlier names.
 
-    They have its present identity, so that restoring one is an edit.
+    The versions carry the file's current identity, so that restoring one counts as an edit.
     """
     moves = _moves(view, path, access)
     for move in moves:
@@ -100,7 +100,7 @@ def find_earlier(view: View, path: TreePath, version_id: str, access: Access) ->
 
 
 def _moves(view: View, path: TreePath, access: Access) -> list[Move]:
-    """Return the moves that brought a file to a path, back to the first from a hidden one."""
+    """Return the moves that brought a file to a path, up to the first unreadable source."""
     entry = view.entry(to_key(path))
     last = None if entry is None else visible_versions(entry).winner
     if last is None or last.is_purge:
@@ -112,7 +112,7 @@ def _moves(view: View, path: TreePath, access: Access) -> list[Move]:
 def _without_repeats(
     earlier: Iterator[PastVersion], kept: list[PastVersion], entry: Entry | None
 ) -> list[PastVersion]:
-    """Return earlier versions without what a move left behind of one that is listed already."""
+    """Return the earlier versions, omitting duplicates that a move left behind."""
     found = {one.version.id: one for one in earlier}
     for one in kept:
         found.pop(one.version.id, None)  # the file has returned to an earlier name
@@ -127,9 +127,10 @@ def _without_repeats(
 
 
 def other_sides(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
-    """Yield the present versions that readers do not see at a path.
+    """Yield the current versions of a path that are hidden by the winning version.
 
-    They are in conflict, or given up where a policy says that the newest one holds.
+    These versions are in conflict, or were discarded by a policy under which the newest version
+    wins.
     """
     entry = view.live_entry(path)
     if entry is None:
@@ -142,7 +143,7 @@ def other_sides(repository: Repository, view: View, path: TreePath) -> Iterator[
 
 
 def overruled(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
-    """Yield the `other_sides` that a policy has given up."""
+    """Yield the `losing_versions` that a policy has discarded."""
     return (one for one in other_sides(repository, view, path) if one.end == "given up")
 
 
@@ -159,7 +160,7 @@ def _steps(points: list[_Point]) -> Iterator[Step]:
             elif (
                 not is_same_state(last, now)
                 or last.mtime != now.mtime
-                or (snapshot is None and last.id != now.id)  # it was written again since
+                or (snapshot is None and last.id != now.id)  # rewritten since the snapshot
             ):
                 yield Step(snapshot, when, "modified", now, entry)
         elif last is not None:

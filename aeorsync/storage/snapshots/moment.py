@@ -47,38 +47,38 @@ from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 
 _MOVES: Final = 8
-"""How often something may have been moved since a moment."""
+"""Maximum number of consecutive moves that are traced back."""
 _SAMPLE: Final = 100
-"""Files of a folder that are looked for at its old place."""
+"""Number of a folder's files that are used to find its previous path."""
 NEAR_MS: Final = 3_600_000
-"""Most time between the two halves of a move: a large folder takes a while."""
+"""Maximum time between the two halves of a move. Moving a large folder is slow."""
 _MOST: Final = 1000
-"""Deletions of the same content that are told apart."""
+"""Maximum number of deletions that are tracked for the same content."""
 
 
 class Then(msgspec.Struct, frozen=True):
-    """What a path was at a moment, where that is not what it is."""
+    """The state of a path at a point in time, if it differs from the current state."""
 
     path: TreePath
-    was: Version | None  # its version then; None if nothing was there
-    now: Version | None  # what is there now; None if nothing is
+    was: Version | None  # the version at that time; None if the path did not exist
+    now: Version | None  # the current version; None if the path does not exist
     written: int = 0  # when `was` was written, in milliseconds since the Unix epoch
-    is_known: bool = True  # whether that can be told
-    was_at: TreePath | None = None  # where it was then; None if that is where it is
+    is_known: bool = True  # whether the past state could be determined
+    was_at: TreePath | None = None  # the path at that time; None if it has not moved
     others: tuple[Version, ...] = ()  # the versions that were in conflict with `was`, best first
 
     @property
     def versions(self) -> tuple[Version, ...]:
-        """All versions that were there, best first."""
+        """All versions at that time, best first."""
         return () if self.was is None else (self.was, *self.others)
 
     def lacks(self, absent: AbstractSet[Content]) -> bool:
-        """Whether the content of one of its versions is among those that nobody has."""
+        """Whether the content of any version is in ``absent``, the unavailable contents."""
         return any(version.content in absent for version in self.versions)
 
 
 def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
-    """Return the last snapshot before a moment and the first one after it that are all here."""
+    """Return the nearest snapshots before and after a time that are complete locally."""
     with repository.view() as view:
         found = read_snapshots(view, repository.read)
     after = [one for one in found if one.created_at >= when_ms]
@@ -90,11 +90,11 @@ def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
 def differences(
     view: View, path: TreePath, when_ms: int, access: Access, around: Sequence[Snapshot] = ()
 ) -> list[Then]:
-    """Return what was different at a moment at a path and below it, as far as a key may read.
+    """Return the readable paths at or below a path that were different at a given time.
 
-    Sorted, so that each folder comes before what is in it. Blocking.
+    The result is sorted so that each folder precedes its contents. Blocking.
 
-    For ``around`` see `snapshots_around`.
+    For ``around``, see `snapshots_around`.
     """
     here = _look(view, path, when_ms, around)
     place, there = path, here
@@ -103,7 +103,7 @@ def differences(
             break
         origin = _origin(view, place, there)
         if origin is None:
-            place, there = path, here  # it came to be later
+            place, there = path, here  # the path was created later
             break
         place, there = origin, _look(view, origin, when_ms, around)
     states = there.states if place == path else _moved(view, place, there, path, here, access)
@@ -123,7 +123,7 @@ def _are_same(was: Sequence[Version], now: Sequence[Version]) -> bool:
 
 
 class _State(NamedTuple):
-    """The live versions of a key at a moment and now, best first; see `Then`."""
+    """The live versions of a key at a past time and now, best first; see `PathDifference`."""
 
     key: bytes
     was: tuple[Version, ...]
@@ -134,13 +134,13 @@ class _State(NamedTuple):
 
 @dataclass(slots=True)
 class _Look:
-    """What was at a path and below it at a moment."""
+    """The state of a path and its descendants at a point in time."""
 
-    # For each key that was changed since.
+    # The state of each key that has changed since then.
     states: dict[bytes, _State] = field(default_factory=dict)
-    # The first version that came since, of each file that was not there.
+    # The first later version of each file that did not exist then.
     firsts: dict[bytes, PastVersion] = field(default_factory=dict)
-    was_empty: bool = True  # whether nothing was there at all
+    was_empty: bool = True  # whether nothing existed at or below the path
 
 
 def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _Look:
@@ -166,14 +166,14 @@ def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) 
 
 
 def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _State:
-    """Return what was at a key. ``trees`` are those of snapshots from about that time."""
+    """Return the past state of a key. ``trees`` are snapshots from about that time."""
     now = _live_versions(entry)
     if line.is_undated:
         return _State(key, (), now, is_known=False)
     if shown := line.shown():
         return _State(key, tuple(one.version for one in shown), now, shown[0].written)
     older, first = None if line.was_deleted else line.replaced, line.first_after
-    # A version may have come after the last known one, and not be kept any more.
+    # A version may have followed the last known version and no longer be retained.
     since = line.deleted_ms if older is None else older.until
     saved = [one for tree in trees if (one := _live(tree, key))]
     if fitting := [one for one in saved if since <= one[0].updated <= line.when_ms]:
@@ -183,13 +183,13 @@ def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _
         return _State(key, (older.version,), now, older.written)
     if line.deleted_ms or first is None:
         return _State(key, (), now)
-    # If the first version that is kept is of an older file, earlier ones may have been there.
+    # If the first retained version belongs to an older file, earlier versions may have existed.
     is_first = first.arrival is not None and first.arrival.is_first
     return _State(key, (), now, is_known=is_first or first.version.created > line.when_ms)
 
 
 def _is_estimated(entry: Entry, line: Timeline) -> bool:
-    """Whether a deletion without an arrival record is all that says that a file was there."""
+    """Whether the only evidence of a file is a deletion without an arrival record."""
     return (
         len(entry.versions) == len(line.present) == 1
         and line.present[0].version.dot == entry.versions[0].dot
@@ -205,7 +205,7 @@ def _live_versions(entry: Entry) -> tuple[Version, ...]:
 
 
 def _live(tree: View, key: bytes) -> tuple[Version, ...]:
-    """Return what a snapshot shows at a key."""
+    """Return the live versions of a key in a snapshot."""
     with suppress(CorruptError):  # the snapshot was deleted a moment ago
         data = tree.live_data(key)
         return () if data is None else _live_versions(decode_entry(data))
@@ -215,7 +215,7 @@ def _live(tree: View, key: bytes) -> tuple[Version, ...]:
 def _forgotten(
     view: View, tree: View, path: TreePath, when_ms: int
 ) -> Iterator[tuple[bytes, _State]]:
-    """Yield what was deleted so long ago that only a snapshot knows that it was there."""
+    """Yield the files that were deleted so long ago that only a snapshot records them."""
     with suppress(CorruptError):
         for key in (to_key(path), *(key for key, _ in tree.walk(path))):
             was = _live(tree, key) if view.entry(key) is None else ()
@@ -223,14 +223,14 @@ def _forgotten(
                 yield key, _State(key, was, (), was[0].updated)
 
 
-# What was moved
+# Move detection
 
 
 def _find_moved(view: View, look: _Look, deleted: Mapping[bytes, Version], when_ms: int) -> None:
-    """Find out which files older nodes, which record no arrivals, had moved from elsewhere.
+    """Detect files that were moved by older nodes, which do not record arrivals.
 
-    ``look`` is what is known without that; ``deleted`` has the last version of each deleted file
-    that seems to have been there.
+    ``look`` holds the states without move detection and is updated in place. ``deleted`` holds the
+    last version of each deleted file that appears to have existed at that time.
     """
     for key, came in arrivals(view, deleted).items():
         if came > when_ms:
@@ -244,7 +244,7 @@ def _find_moved(view: View, look: _Look, deleted: Mapping[bytes, Version], when_
 
 
 def _origin(view: View, path: TreePath, look: _Look) -> TreePath | None:
-    """Return where a folder or file was before it came to a path; None if it was nowhere."""
+    """Return the previous path of a moved folder or file, or None if there is none."""
     some = dict(islice(look.firsts.items(), _SAMPLE))
     deletions = _deletions_of(view, some.values())
     for key, first in some.items():
@@ -259,21 +259,21 @@ def _origin(view: View, path: TreePath, look: _Look) -> TreePath | None:
 def _moved(
     view: View, place: TreePath, there: _Look, path: TreePath, here: _Look, access: Access
 ) -> dict[bytes, _State]:
-    """Return what was at another place, as the states of a path to which it was moved."""
+    """Return the past states of a move's source, mapped to its destination ``path``."""
     old, new = to_key(place), to_key(path)
     states = dict(here.states)
     is_gone = not view.is_folder(place)
     for key, state in there.states.items():
         target = new + key[len(old) :]
         now = states.get(target)
-        # If the old folder is still there, something else may have been deleted in it.
+        # If the old folder still exists, an unrelated file may have been deleted from it.
         if (is_gone or now is not None) and access.may(from_key(key), Op.READ):
             states[target] = state._replace(now=() if now is None else now.now)
     return states
 
 
 def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list[TreePath]]:
-    """Return the differences that a restore may take back, and the private folders that stay."""
+    """Return the differences that a restore may revert, and the skipped private folders."""
     left, private = spared(
         view, {one.path: one.was is not None and one.was.kind == Kind.DIRECTORY for one in found}
     )
@@ -283,10 +283,11 @@ def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list
 def restorable(
     view: View, found: Sequence[Then], when_ms: int, absent: AbstractSet[Content]
 ) -> tuple[list[Then], list[Then]]:
-    """Return the differences that a restore takes back, and the files that are blocked. Blocking.
+    """Return the differences that a restore reverts, and the blocked files. Blocking.
 
-    Nobody has the ``absent`` contents. A directory that came later stays if something in it does,
-    such as a file that is hidden from the key. It blocks a file that was in its place.
+    The ``absent`` contents are not available anywhere. A directory that was created later is kept
+    if any entry in it is kept, such as a file that is hidden from the API key. Such a directory
+    blocks a file that previously had its path.
     """
     possible = [one for one in found if one.is_known and not one.lacks(absent)]
     staying = _staying(view, possible)
@@ -300,20 +301,20 @@ def restorable(
         elif one.was is not None:
             was = {key for key, _, line in timelines(view, one.path, when_ms) if line.present}
             inside = (key for key, _ in view.walk(one.path, system=True))
-            # Two nodes may have made a file and a directory of one name; then both were there.
+            # Two nodes may have created a file and a directory with one name, so both existed.
             is_free = all(key in was or from_key(key) not in staying for key in inside)
             (changes if is_free else blocked).append(one)
     return changes, blocked
 
 
 def _loses_directory(then: Then) -> bool:
-    """Whether a directory is at a path that had none."""
+    """Whether a path is a directory now but was not at the restore time."""
     was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (then.was, then.now))
     return now and not was
 
 
 def _staying(view: View, changes: Sequence[Then]) -> set[TreePath]:
-    """Return what some changes do not delete in the directories that they would remove."""
+    """Return the paths that the changes leave in the directories that they would remove."""
     gone = {one.path for one in changes if one.was is None}
     removed = {one.path for one in changes if _loses_directory(one)}
     outermost = (path for path in removed if removed.isdisjoint(ancestors(path)))
@@ -329,13 +330,14 @@ def restore_moment(
     absent: AbstractSet[Content] = frozenset(),
     around: Sequence[Snapshot] = (),
 ) -> list[Then]:
-    """Make a path and all below it what they were at a moment; return what changed.
+    """Restore a path and its descendants to a point in time, and return the changes.
 
-    Paths with contents that nobody has any more (``absent``) and private folders stay as they are.
+    Private folders and paths whose contents are no longer available (``absent``) are not changed.
 
-    Raises `NotFoundError` if the client may not write to one of the paths; nothing was changed.
+    Raises `NotFoundError`, without changing anything, if the client may not write to one of the
+    paths.
     """
-    draft.inside(path)  # whatever changes there meanwhile matters
+    draft.inside(path)  # concurrent changes below the path affect the result
     found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
     found, _ = restorable(draft.view, found, when_ms, absent)
     for then in reversed(found):
@@ -349,7 +351,7 @@ def restore_moment(
 
 
 def _write_back(draft: Draft, then: Then, access: Access, *, is_top: bool) -> None:
-    """Write the versions that a path had; those that were in conflict are so again."""
+    """Write the past versions of a path, and recreate any conflict between them."""
     path, key = then.path, to_key(then.path)
     require_put(draft, path, access)
     refuse_restore(draft.view, path)
@@ -357,7 +359,7 @@ def _write_back(draft: Draft, then: Then, access: Access, *, is_top: bool) -> No
     if then.versions[0].kind != Kind.DIRECTORY and kind_of(draft.live(path)) == Kind.DIRECTORY:
         raise ConflictError(f"{path} is a folder now; move or delete it first")
     above = next(filter(None, map(draft.live, ancestors(path))), None)
-    # Inside what is restored, a file above it was there, too: two nodes had made both.
+    # Within the restored tree, a file at a parent path also existed: two nodes had created both.
     if parent(path) != ROOT and (is_top or not is_leaf(above)):
         make_folder(draft, parent(path))
     for version in () if entry is None else _live_versions(entry):
@@ -369,7 +371,11 @@ def _write_back(draft: Draft, then: Then, access: Access, *, is_top: bool) -> No
 
 
 def _remove(draft: Draft, then: Then, access: Access, when_ms: int) -> None:
-    """Delete an entry. A folder with entries that stay gives way only to a file they were in."""
+    """Delete an entry.
+
+    A folder with remaining entries is deleted only to restore a file that coexisted with those
+    entries.
+    """
     path = then.path
     if not access.may(path, Op.DELETE):
         raise not_found_error(path)
@@ -385,14 +391,14 @@ def _remove(draft: Draft, then: Then, access: Access, when_ms: int) -> None:
 
 
 class Deletion(NamedTuple):
-    """A file that was deleted, its tree key and when, in milliseconds since the Unix epoch."""
+    """A deleted file's tree key and deletion time, in milliseconds since the Unix epoch."""
 
     key: bytes
     when_ms: int
 
 
 Deletions: TypeAlias = Mapping[bytes, list[Deletion]]
-"""The deletions of some contents, by their hash."""
+"""Deletions, indexed by content hash."""
 
 
 def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
@@ -407,11 +413,11 @@ def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
 
 
 def arrivals(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
-    """Return when the server moved some deleted files to where they were deleted.
+    """Return the times at which the server moved deleted files to their last paths.
 
-    ``deleted`` has the last version of each, a deletion, by its key. The result has milliseconds
-    since the Unix epoch; nothing for those that it did not move. It reads all tombstones of
-    files, and is only for the moves of older nodes.
+    ``deleted`` maps each file's key to its last version, which is a deletion. Times are in
+    milliseconds since the Unix epoch. Files that the server did not move are omitted. This
+    function reads all file tombstones and is needed only for moves by older nodes.
     """
     came = {
         (incarnation, dots.count(n) + 1): key
@@ -432,12 +438,12 @@ def _identity(version: Version) -> tuple[Content, int, int]:
 
 
 def origins(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[bytes]:
-    """Yield the keys that a file may have had before it came to one, the likeliest first.
+    """Yield the keys that a file may have had before ``key``, the most likely first.
 
-    Older nodes and clients record no move, only a deletion and a new file. So a file came from
-    elsewhere if the same content was deleted there at about the same time.
+    Older nodes and clients record a move only as a deletion and a new file. A file is therefore
+    treated as moved if the same content was deleted elsewhere at about the same time.
 
-    ``first`` is the first version at the key, ``deletions`` are where its content was deleted.
+    ``first`` is the first version at the key. ``deletions`` lists where its content was deleted.
     """
     name = key.rpartition(b"\0")[2]
     near = [
