@@ -161,7 +161,7 @@ class ChangeReader:
         for key, data in self._readable(directory, access):
             versions = decode_entry(data).versions
             version = versions[0]
-            if key.find(_STORE) >= 0 and _is_left_out(key, version, is_private=is_private):
+            if key.find(_STORE) >= 0 and _is_excluded(key, version, is_private=is_private):
                 continue
             base = version.base
             if len(versions) > 1 or version.kind == _DIRECTORY:
@@ -265,7 +265,7 @@ class ChangeReader:
         return replace(added, harm="duplicated") if is_copy else added
 
 
-def _is_left_out(key: bytes, version: Version, *, is_private: bool) -> bool:
+def _is_excluded(key: bytes, version: Version, *, is_private: bool) -> bool:
     """Whether a path is a private folder's record, or is in a nested private folder.
 
     A restore of the directory would not change these paths.
