@@ -68,7 +68,7 @@ def timeline_page(
             _with_moves_out(view, directory, access, changes), reader.file_count
         )
         found = list(islice(groups, limit + 1))
-        complete = _complete(found, horizon)
+        complete = _complete_groups(found, horizon)
         work = reader.path_count + _VERSION_WORK * reader.version_count
         if reader.is_finished or len(complete) >= limit or (complete and work >= PAGE_WORK):
             page = (complete or found[:1])[:limit]
@@ -76,7 +76,7 @@ def timeline_page(
         reader.read_more(max(FIRST_VERSIONS, (_GROWTH - 1) * reader.version_count), check)
 
 
-def _complete(groups: list[Group], horizon: int) -> list[Group]:
+def _complete_groups(groups: list[Group], horizon: int) -> list[Group]:
     """Return the newest groups to which no change up to the horizon can belong."""
     after = list(takewhile(lambda one: one.began > horizon, groups))
     while horizon and after and not after[-1].has_known_start:
