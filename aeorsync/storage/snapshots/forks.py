@@ -66,15 +66,15 @@ class ForkView(View):
         self._folder = to_key(fork.folder)
 
     def live_data(self, key: bytes) -> bytes | None:
-        data = self._changed.live_data(_over(self._folder, key))
+        data = self._changed.live_data(_overlay_key(self._folder, key))
         return self._base.live_data(key) if data is None else _live_as_seen(data)
 
     def live_items(
         self, start: bytes = b"", stop: bytes | None = None
     ) -> Iterator[tuple[bytes, bytes]]:
-        end = self._folder + b"\x01" if stop is None else _over(self._folder, stop)
+        end = self._folder + b"\x01" if stop is None else _overlay_key(self._folder, stop)
         first = len(self._folder) + 1
-        over = self._changed.live_items(_over(self._folder, start), end)
+        over = self._changed.live_items(_overlay_key(self._folder, start), end)
         changed = ((key[first:], 0, data) for key, data in over if len(key) >= first)
         kept = ((key, 1, data) for key, data in self._base.live_items(start, stop))
         for key, rows in groupby(merge(changed, kept, key=itemgetter(0, 1)), itemgetter(0)):
@@ -85,14 +85,14 @@ class ForkView(View):
                 yield key, seen
 
     def entry(self, key: bytes) -> Entry | None:
-        data = self._changed.live_data(_over(self._folder, key))
+        data = self._changed.live_data(_overlay_key(self._folder, key))
         entry = None if data is None else _as_seen(decode_entry(data))
         return self._base.entry(key) if entry is None else entry
 
     def changes(self, after: bytes) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
         """Yield the written keys after ``after``, each with its base and current entry."""
         first = len(self._folder) + 1
-        start = _over(self._folder, after)
+        start = _overlay_key(self._folder, after)
         for key, _ in self._changed.live_items(start, self._folder + b"\x01"):
             if key > start:
                 own = key[first:]
@@ -129,7 +129,7 @@ class ForkDraft(Draft):
         self._unwritten: Version | None = record.winner
 
     def entry(self, key: bytes) -> Entry | None:
-        over = self._draft.entry(_over(self._folder, key))
+        over = self._draft.entry(_overlay_key(self._folder, key))
         entry = None if over is None else _as_seen(over)
         return self._base.entry(key) if entry is None else entry
 
@@ -314,7 +314,7 @@ def _version_as_seen(version: Version) -> Version:
     return msgspec.structs.replace(version, deleted=True, content_type="")
 
 
-def _over(folder: bytes, key: bytes) -> bytes:
+def _overlay_key(folder: bytes, key: bytes) -> bytes:
     """Return the key at which a fork stores its change of a key."""
     return folder + b"\0" + key
 
