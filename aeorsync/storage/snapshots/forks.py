@@ -169,7 +169,7 @@ class ForkDraft(Draft):
         if context is not None:
             self._copy_unseen_inherited(path, context)
         if state.deleted:
-            state = _gone(state)
+            state = _deletion_marker(state)
         version = self._draft.write(target, state, context, again)
         seen = _as_seen(Entry((version,)))
         return version if seen is None else seen.versions[0]
@@ -284,7 +284,7 @@ def _is_copy(version: Version, inherited: Version) -> bool:
     return (version.stamp, version.node) == (inherited.stamp, inherited.node)
 
 
-def _gone(state: State) -> State:
+def _deletion_marker(state: State) -> State:
     return State(
         kind=Kind.FILE,
         content=_NOTHING,
