@@ -86,7 +86,7 @@ class ForkView(View):
 
     def entry(self, key: bytes) -> Entry | None:
         data = self._changed.live_data(_overlay_key(self._folder, key))
-        entry = None if data is None else _as_seen(decode_entry(data))
+        entry = None if data is None else _to_fork_entry(decode_entry(data))
         return self._base.entry(key) if entry is None else entry
 
     def changes(self, after: bytes) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
@@ -130,7 +130,7 @@ class ForkDraft(Draft):
 
     def entry(self, key: bytes) -> Entry | None:
         over = self._draft.entry(_overlay_key(self._folder, key))
-        entry = None if over is None else _as_seen(over)
+        entry = None if over is None else _to_fork_entry(over)
         return self._base.entry(key) if entry is None else entry
 
     def inside(self, path: TreePath) -> list[bytes]:
@@ -171,14 +171,14 @@ class ForkDraft(Draft):
         if state.deleted:
             state = _deletion_marker(state)
         version = self._draft.write(target, state, context, again)
-        seen = _as_seen(Entry((version,)))
+        seen = _to_fork_entry(Entry((version,)))
         return version if seen is None else seen.versions[0]
 
     def _copy_unseen_inherited(self, path: TreePath, context: Vector) -> None:
         """Copy into the fork the inherited versions of a path that ``context`` does not cover."""
         target = _path(self._fork, path)
         own, inherited = self._draft.entry(to_key(target)), self._base.sight(path)
-        if inherited is None or (own is not None and _as_seen(own) is not None):
+        if inherited is None or (own is not None and _to_fork_entry(own) is not None):
             return
         for version in (*inherited.losers, inherited.winner):
             if not (version.deleted or covers(context, version.dot)):
@@ -224,7 +224,7 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
     entries: dict[TreePath, Entry] = {}
     for key in draft.inside(fork.folder):
         entry = draft.entry(key)
-        if entry is not None and (seen := _as_seen(entry)) is not None:
+        if entry is not None and (seen := _to_fork_entry(entry)) is not None:
             entries[from_key(key[len(folder) + 1 :])] = seen
     kinds = {path: visible_versions(entry).winner.kind for path, entry in entries.items()}
     left, private = spared(draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds})
@@ -295,7 +295,7 @@ def _deletion_marker(state: State) -> State:
     )
 
 
-def _as_seen(entry: Entry) -> Entry | None:
+def _to_fork_entry(entry: Entry) -> Entry | None:
     """Convert a stored change to the entry that the fork shows; None if unchanged."""
     versions = [version for version in entry.versions if not version.deleted]
     if not versions:
@@ -304,7 +304,7 @@ def _as_seen(entry: Entry) -> Entry | None:
 
 
 def _live_as_seen(data: bytes) -> bytes | None:
-    entry = _as_seen(decode_entry(data))
+    entry = _to_fork_entry(decode_entry(data))
     return encode_entry(entry) if entry is not None and visible_versions(entry).is_live else None
 
 
