@@ -25,7 +25,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.commit.given_up import PastVersion
-from aeorsync.storage.snapshots.history import Step, history
+from aeorsync.storage.snapshots.history import HistoryStep, history
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.wire.conflicts import Author, Kept
 
@@ -177,7 +177,7 @@ def _version_sort_key(one: PastVersion) -> str:
     return f"{one.until:016d} {one.version.id}"
 
 
-def _step_sort_key(step: Step) -> str:
+def _step_sort_key(step: HistoryStep) -> str:
     """Return the sort key of a row, newest last. It survives deletion of the snapshot."""
     snapshot = step.snapshot
     return "now" if snapshot is None else f"{snapshot.created_at:016d} {snapshot.id}"
@@ -188,7 +188,7 @@ def _snapshot_label(call: Call, snapshot: Snapshot) -> str:
     return snapshot.name if call.caller.access.may_know(ROOT) else snapshot.id
 
 
-def _row(call: Call, head: str, step: Step) -> HistoryRow:
+def _row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
     node, path = call.node, call.path
     version, snapshot = step.version, step.snapshot
     name, at = (

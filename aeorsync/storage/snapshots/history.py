@@ -25,7 +25,7 @@ from aeorsync.storage.tree.views import View
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class HistoryStep:
     """One change in the history of a path."""
 
     snapshot: Snapshot | None  # the first snapshot with the new state; None for the present tree
@@ -41,7 +41,7 @@ class Step:
 class History:
     """The history of a path, as far as this node knows it."""
 
-    steps: list[Step]  # all changes, newest first
+    steps: list[HistoryStep]  # all changes, newest first
     unseen: list[Snapshot]  # snapshots that were skipped, since their trees are incomplete here
     head: bytes  # root of the present live tree
     # Versions that were replaced, deleted or discarded, or are in conflict; newest first.
@@ -150,19 +150,19 @@ def overruled(repository: Repository, view: View, path: TreePath) -> Iterator[Pa
 _Point: TypeAlias = tuple[Snapshot | None, int, Entry | None]
 
 
-def _steps(points: list[_Point]) -> Iterator[Step]:
+def _steps(points: list[_Point]) -> Iterator[HistoryStep]:
     last: Version | None = None
     for snapshot, when, entry in points:
         now = None if entry is None else visible_versions(entry).winner
         if now is not None:
             if last is None:
-                yield Step(snapshot, when, "added", now, entry)
+                yield HistoryStep(snapshot, when, "added", now, entry)
             elif (
                 not is_same_state(last, now)
                 or last.mtime != now.mtime
                 or (snapshot is None and last.id != now.id)  # rewritten since the snapshot
             ):
-                yield Step(snapshot, when, "modified", now, entry)
+                yield HistoryStep(snapshot, when, "modified", now, entry)
         elif last is not None:
-            yield Step(snapshot, when, "deleted", last, None)
+            yield HistoryStep(snapshot, when, "deleted", last, None)
         last = now
