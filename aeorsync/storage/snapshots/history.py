@@ -68,7 +68,7 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         when = 0 if last is None else visible_versions(last).winner.updated
         points.append((None, when, view.live_entry(path)))
         head = view.head.root
-        kept = [*other_sides(repository, view, path), *past_versions(view, path)]
+        kept = [*losing_versions(repository, view, path), *past_versions(view, path)]
         kept += _without_repeats(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
         moves, moved_to = _moves(view, path, access), readable_target(view, path, access)
@@ -126,7 +126,7 @@ def _without_repeats(
     return listed
 
 
-def other_sides(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
+def losing_versions(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the current versions of a path that are hidden by the winning version.
 
     These versions are in conflict, or were discarded by a policy under which the newest version
@@ -144,7 +144,7 @@ def other_sides(repository: Repository, view: View, path: TreePath) -> Iterator[
 
 def overruled(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the `losing_versions` that a policy has discarded."""
-    return (one for one in other_sides(repository, view, path) if one.end == "given up")
+    return (one for one in losing_versions(repository, view, path) if one.end == "given up")
 
 
 _Point: TypeAlias = tuple[Snapshot | None, int, Entry | None]
