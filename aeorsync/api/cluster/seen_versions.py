@@ -58,7 +58,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.commit.confirmations import Confirmations, confirm
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import past_versions
-from aeorsync.storage.snapshots.history import overruled
+from aeorsync.storage.snapshots.history import discarded_versions
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import DeletionsReply, DeletionsRequest, Held, SeenReply, SeenRequest
@@ -210,7 +210,7 @@ def _is_retained(node: Node, view: View, path: paths.TreePath, name: str) -> boo
 
     Content whose data is not retained may exist only on the client.
     """
-    past = chain(overruled(node.repository, view, path), past_versions(view, path))
+    past = chain(discarded_versions(node.repository, view, path), past_versions(view, path))
     kept = (one.version.content for one in past)
     found = next((one for one in kept if name and one.hash.hex() == name), None)
     with suppress(CorruptError):

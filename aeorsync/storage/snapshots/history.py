@@ -142,7 +142,7 @@ def losing_versions(repository: Repository, view: View, path: TreePath) -> Itera
             yield PastVersion(loser, when, end, arrival=Arrival(loser.updated))
 
 
-def overruled(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
+def discarded_versions(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the `losing_versions` that a policy has discarded."""
     return (one for one in losing_versions(repository, view, path) if one.end == "given up")
 
