@@ -55,7 +55,7 @@ from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRangeError, BadRequestError, NotFoundError, PreconditionError
 from aeorsync.runtime import bridge
 from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.snapshots.history import find_earlier
+from aeorsync.storage.snapshots.history import find_earlier_version
 from aeorsync.storage.snapshots.revisions import PastRevision
 from aeorsync.storage.snapshots.snapshots import find_version
 from aeorsync.storage.tree.views import View
@@ -340,7 +340,7 @@ def _find_requested_version(
         version = None  # a tombstone holds the deleted file, which the history may list
     if version is None and node.is_present:
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
-        version = version or find_earlier(view, path, version_id, request.access)
+        version = version or find_earlier_version(view, path, version_id, request.access)
         if snapshot is not None:
             node = replace(node, tree=PastRevision(node.repository, snapshot.trees))
     if version is None or version.deleted or version.kind == Kind.DIRECTORY:

@@ -33,7 +33,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.beginning import earliest_time
-from aeorsync.storage.snapshots.history import find_earlier, losing_versions
+from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
 from aeorsync.storage.snapshots.moment import (
     Then,
     differences,
@@ -168,7 +168,7 @@ def _find(call: Call, path: TreePath, version_id: str) -> Version | None:
     with node.repository.view() as view:
         lost = {one.version.id: one.version for one in losing_versions(node.repository, view, path)}
         found = find_past(view, path, version_id) or lost.get(version_id)
-        return found or find_earlier(view, path, version_id, call.caller.access)
+        return found or find_earlier_version(view, path, version_id, call.caller.access)
 
 
 async def restore_at(

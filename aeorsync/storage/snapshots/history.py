@@ -93,7 +93,7 @@ def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[Pas
                 yield replace(one, version=replace(one.version, created=moves[0].target_created))
 
 
-def find_earlier(view: View, path: TreePath, version_id: str, access: Access) -> Version | None:
+def find_earlier_version(view: View, path: TreePath, version_id: str, access: Access) -> Version | None:
     """Return one of the `earlier_versions` by its id."""
     found = (one.version for one in earlier_versions(view, path, access))
     return next((version for version in found if version.id == version_id), None)
