@@ -69,7 +69,7 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         points.append((None, when, view.live_entry(path)))
         head = view.head.root
         kept = [*losing_versions(repository, view, path), *past_versions(view, path)]
-        kept += _without_repeats(earlier_versions(view, path, access), kept, last)
+        kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
         moves, moved_to = _moves(view, path, access), readable_target(view, path, access)
     return History(list(_steps(points))[::-1], unseen, head, past, moves, moved_to)
@@ -109,7 +109,7 @@ def _moves(view: View, path: TreePath, access: Access) -> list[Move]:
     return list(takewhile(lambda move: access.may(move.source, Op.READ), moves))
 
 
-def _without_repeats(
+def _without_duplicates(
     earlier: Iterator[PastVersion], kept: list[PastVersion], entry: Entry | None
 ) -> list[PastVersion]:
     """Return the earlier versions, omitting duplicates that a move left behind."""
