@@ -35,7 +35,7 @@ from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.beginning import earliest_time
 from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
 from aeorsync.storage.snapshots.moment import (
-    Then,
+    PathDifference,
     differences,
     restorable,
     restore_moment,
@@ -194,7 +194,7 @@ async def restore_at(
     if not access.may_enter(path):
         permissions.require(call, path, Op.READ)
 
-    def look() -> tuple[list[Snapshot], list[Then], list[TreePath]]:
+    def look() -> tuple[list[Snapshot], list[PathDifference], list[TreePath]]:
         around = snapshots_around(node.repository, when_ms)
         with node.repository.view() as view:
             found = differences(view, path, when_ms, access, around)
@@ -209,7 +209,7 @@ async def restore_at(
     absent = frozenset(await fetch_missing_contents(node, lambda: files) if is_checked else ())
     is_all_missing = bool(absent) and absent.issuperset(files)
 
-    def plan() -> tuple[list[Then], list[Then]]:
+    def plan() -> tuple[list[PathDifference], list[PathDifference]]:
         with node.repository.view() as view:
             return restorable(view, found, when_ms, absent)
 
@@ -236,12 +236,12 @@ async def restore_at(
         raise content_unavailable_error()
     require = precondition_check(call)
 
-    def operation(draft: Draft) -> tuple[list[Then], int]:
+    def operation(draft: Draft) -> tuple[list[PathDifference], int]:
         require(draft)
         before = draft.begin_ms() - 1
         return restore_moment(draft, path, when_ms, access, absent, around), before
 
-    def reply(done: tuple[list[Then], int]) -> Json[MomentReply]:
+    def reply(done: tuple[list[PathDifference], int]) -> Json[MomentReply]:
         restored, before = done
         all_of_it = _in_order([*restored, *unknown])
         return json_response(build_reply(all_of_it, all_of_it, before, _MAX_LISTED))
@@ -263,7 +263,7 @@ def _unversioned(call: Call, path: TreePath) -> list[str]:
     return [one for one in inside if is_unversioned(one) and access.may(one, Op.READ)]
 
 
-def _in_order(found: Sequence[Then]) -> list[Then]:
+def _in_order(found: Sequence[PathDifference]) -> list[PathDifference]:
     return sorted(found, key=lambda one: to_key(one.path))
 
 
@@ -272,8 +272,8 @@ def _reply(
     when_ms: int,
     private: Sequence[str],
     blocked: Container[str],
-    found: Sequence[Then],
-    rest: Sequence[Then],
+    found: Sequence[PathDifference],
+    rest: Sequence[PathDifference],
     before: int | None,
     limit: int,
 ) -> MomentReply:
@@ -295,7 +295,7 @@ def _reply(
     )
 
 
-def _change(then: Then) -> MomentChange:
+def _change(then: PathDifference) -> MomentChange:
     if then.was is None:
         return MomentChange(path=then.path, change="gone")
     return MomentChange(

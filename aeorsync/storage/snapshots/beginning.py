@@ -10,7 +10,7 @@ from typing import Final
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Kind
-from aeorsync.storage.snapshots.moment import Then
+from aeorsync.storage.snapshots.moment import PathDifference
 from aeorsync.storage.snapshots.timeline import timelines
 from aeorsync.storage.tree.views import View
 
@@ -19,7 +19,7 @@ _PAUSE_MS: Final = 60_000
 
 
 def earliest_time(
-    view: View, path: TreePath, when_ms: int, found: Sequence[Then], access: Access
+    view: View, path: TreePath, when_ms: int, found: Sequence[PathDifference], access: Access
 ) -> int | None:
     """Return the earliest useful restore time if a path had no file up to ``when_ms``.
 

@@ -56,7 +56,7 @@ _MOST: Final = 1000
 """Maximum number of deletions that are tracked for the same content."""
 
 
-class Then(msgspec.Struct, frozen=True):
+class PathDifference(msgspec.Struct, frozen=True):
     """The state of a path at a point in time, if it differs from the current state."""
 
     path: TreePath
@@ -89,7 +89,7 @@ def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
 
 def differences(
     view: View, path: TreePath, when_ms: int, access: Access, around: Sequence[Snapshot] = ()
-) -> list[Then]:
+) -> list[PathDifference]:
     """Return the readable paths at or below a path that were different at a given time.
 
     The result is sorted so that each folder precedes its contents. Blocking.
@@ -114,7 +114,7 @@ def differences(
             was_at = None if state.key == key else from_key(state.key)
             was, now = (next(iter(versions), None) for versions in (state.was, state.now))
             facts = state.written, state.is_known, was_at, state.was[1:]
-            found.append(Then(from_key(key), was, now, *facts))
+            found.append(PathDifference(from_key(key), was, now, *facts))
     return found
 
 
@@ -272,7 +272,7 @@ def _moved(
     return states
 
 
-def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list[TreePath]]:
+def without_private(view: View, found: Sequence[PathDifference]) -> tuple[list[PathDifference], list[TreePath]]:
     """Return the differences that a restore may revert, and the skipped private folders."""
     left, private = spared(
         view, {one.path: one.was is not None and one.was.kind == Kind.DIRECTORY for one in found}
@@ -281,8 +281,8 @@ def without_private(view: View, found: Sequence[Then]) -> tuple[list[Then], list
 
 
 def restorable(
-    view: View, found: Sequence[Then], when_ms: int, absent: AbstractSet[Content]
-) -> tuple[list[Then], list[Then]]:
+    view: View, found: Sequence[PathDifference], when_ms: int, absent: AbstractSet[Content]
+) -> tuple[list[PathDifference], list[PathDifference]]:
     """Return the differences that a restore reverts, and the blocked files. Blocking.
 
     The ``absent`` contents are not available anywhere. A directory that was created later is kept
@@ -293,8 +293,8 @@ def restorable(
     staying = _staying(view, possible)
     staying_or_back = {*staying, *(one.path for one in possible if one.was is not None)}
     holding = {up for path in staying_or_back for up in ancestors(path)}
-    changes: list[Then] = []
-    blocked: list[Then] = []
+    changes: list[PathDifference] = []
+    blocked: list[PathDifference] = []
     for one in possible:
         if one.path not in holding or not _loses_directory(one):
             changes.append(one)
@@ -307,13 +307,13 @@ def restorable(
     return changes, blocked
 
 
-def _loses_directory(then: Then) -> bool:
+def _loses_directory(then: PathDifference) -> bool:
     """Whether a path is a directory now but was not at the restore time."""
     was, now = (one is not None and one.kind == Kind.DIRECTORY for one in (then.was, then.now))
     return now and not was
 
 
-def _staying(view: View, changes: Sequence[Then]) -> set[TreePath]:
+def _staying(view: View, changes: Sequence[PathDifference]) -> set[TreePath]:
     """Return the paths that the changes leave in the directories that they would remove."""
     gone = {one.path for one in changes if one.was is None}
     removed = {one.path for one in changes if _loses_directory(one)}
@@ -329,7 +329,7 @@ def restore_moment(
     access: Access,
     absent: AbstractSet[Content] = frozenset(),
     around: Sequence[Snapshot] = (),
-) -> list[Then]:
+) -> list[PathDifference]:
     """Restore a path and its descendants to a point in time, and return the changes.
 
     Private folders and paths whose contents are no longer available (``absent``) are not changed.
@@ -350,7 +350,7 @@ def restore_moment(
     return found
 
 
-def _write_back(draft: Draft, then: Then, access: Access, *, is_top: bool) -> None:
+def _write_back(draft: Draft, then: PathDifference, access: Access, *, is_top: bool) -> None:
     """Write the past versions of a path, and recreate any conflict between them."""
     path, key = then.path, to_key(then.path)
     require_put(draft, path, access)
@@ -370,7 +370,7 @@ def _write_back(draft: Draft, then: Then, access: Access, *, is_top: bool) -> No
     draft.may_collide(path)
 
 
-def _remove(draft: Draft, then: Then, access: Access, when_ms: int) -> None:
+def _remove(draft: Draft, then: PathDifference, access: Access, when_ms: int) -> None:
     """Delete an entry.
 
     A folder with remaining entries is deleted only to restore a file that coexisted with those

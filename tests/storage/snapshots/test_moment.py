@@ -12,7 +12,7 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.commit.past import find_past, past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.moment import Then, differences, restore_moment, snapshots_around
+from aeorsync.storage.snapshots.moment import PathDifference, differences, restore_moment, snapshots_around
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, SETTLED
 from tests.storage.maintenance.test_purging import carry_out, purge
 from tests.storage.shortcuts import snapshot
@@ -40,7 +40,7 @@ def later(clock: FakeClock) -> int:
 
 def go_back(
     node: Repository, when_ms: int, path: str = "/", access: Access = EVERYTHING
-) -> tuple[list[Then], int]:
+) -> tuple[list[PathDifference], int]:
     """Restore a path; return what was different, and the moment before."""
 
     def operation(draft):
