@@ -52,7 +52,7 @@ _SAMPLE: Final = 100
 """Number of a folder's files that are used to find its previous path."""
 NEAR_MS: Final = 3_600_000
 """Maximum time between the two halves of a move. Moving a large folder is slow."""
-_MOST: Final = 1000
+_MAX_DELETIONS: Final = 1000
 """Maximum number of deletions that are tracked for the same content."""
 
 
@@ -407,7 +407,7 @@ def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
     for key, data in view.tombstones(ROOT) if found else ():
         last = visible_versions(decode_entry(data)).winner
         places = found.get(last.content.hash)
-        if last.kind == Kind.FILE and places is not None and len(places) < _MOST:
+        if last.kind == Kind.FILE and places is not None and len(places) < _MAX_DELETIONS:
             places.append(Deletion(key, last.updated))
     return found
 
