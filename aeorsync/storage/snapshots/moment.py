@@ -46,7 +46,7 @@ from aeorsync.storage.tree.private_folders import refuse_restore, spared
 from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 
-_MOVES: Final = 8
+_MAX_MOVES: Final = 8
 """Maximum number of consecutive moves that are traced back."""
 _SAMPLE: Final = 100
 """Number of a folder's files that are used to find its previous path."""
@@ -98,7 +98,7 @@ def differences(
     """
     here = _look(view, path, when_ms, around)
     place, there = path, here
-    for _ in range(_MOVES):
+    for _ in range(_MAX_MOVES):
         if place == ROOT or not there.was_empty:
             break
         origin = _origin(view, place, there)
