@@ -133,7 +133,7 @@ class _State(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Look:
+class _SubtreeState:
     """The state of a path and its descendants at a point in time."""
 
     # The state of each key that has changed since then.
@@ -143,8 +143,8 @@ class _Look:
     was_empty: bool = True  # whether nothing existed at or below the path
 
 
-def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _Look:
-    look = _Look()
+def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _SubtreeState:
+    look = _SubtreeState()
     undated: dict[bytes, Version] = {}
     trees = [view.at(*snapshot.trees) for snapshot in around]
     for key, entry, line in timelines(view, path, when_ms):
@@ -226,7 +226,7 @@ def _forgotten(
 # Move detection
 
 
-def _find_moved(view: View, look: _Look, deleted: Mapping[bytes, Version], when_ms: int) -> None:
+def _find_moved(view: View, look: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int) -> None:
     """Detect files that were moved by older nodes, which do not record arrivals.
 
     ``look`` holds the states without move detection and is updated in place. ``deleted`` holds the
@@ -243,7 +243,7 @@ def _find_moved(view: View, look: _Look, deleted: Mapping[bytes, Version], when_
             look.states[key] = look.states[key]._replace(is_known=True)
 
 
-def _origin(view: View, path: TreePath, look: _Look) -> TreePath | None:
+def _origin(view: View, path: TreePath, look: _SubtreeState) -> TreePath | None:
     """Return the previous path of a moved folder or file, or None if there is none."""
     some = dict(islice(look.firsts.items(), _SAMPLE))
     deletions = _deletions_of(view, some.values())
@@ -257,7 +257,7 @@ def _origin(view: View, path: TreePath, look: _Look) -> TreePath | None:
 
 
 def _moved(
-    view: View, place: TreePath, there: _Look, path: TreePath, here: _Look, access: Access
+    view: View, place: TreePath, there: _SubtreeState, path: TreePath, here: _SubtreeState, access: Access
 ) -> dict[bytes, _State]:
     """Return the past states of a move's source, mapped to its destination ``path``."""
     old, new = to_key(place), to_key(path)
