@@ -96,7 +96,7 @@ def differences(
 
     For ``around``, see `snapshots_around`.
     """
-    here = _look(view, path, when_ms, around)
+    here = _read_subtree_state(view, path, when_ms, around)
     place, there = path, here
     for _ in range(_MAX_MOVES):
         if place == ROOT or not there.was_empty:
@@ -105,7 +105,7 @@ def differences(
         if origin is None:
             place, there = path, here  # the path was created later
             break
-        place, there = origin, _look(view, origin, when_ms, around)
+        place, there = origin, _read_subtree_state(view, origin, when_ms, around)
     states = there.states if place == path else _moved(view, place, there, path, here, access)
     found = []
     for key, state in sorted(states.items()):
@@ -143,7 +143,7 @@ class _SubtreeState:
     was_empty: bool = True  # whether nothing existed at or below the path
 
 
-def _look(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _SubtreeState:
+def _read_subtree_state(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _SubtreeState:
     look = _SubtreeState()
     undated: dict[bytes, Version] = {}
     trees = [view.at(*snapshot.trees) for snapshot in around]
