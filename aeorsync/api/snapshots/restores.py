@@ -166,7 +166,9 @@ async def restore_past_version(
 def _find(call: Call, path: TreePath, version_id: str) -> Version | None:
     node = call.node
     with node.repository.view() as view:
-        lost = {one.version.id: one.version for one in losing_versions(node.repository, view, path)}
+        lost = {
+            one.version.id: one.version for one in losing_versions(node.repository, view, path)
+        }
         found = find_past(view, path, version_id) or lost.get(version_id)
         return found or find_earlier_version(view, path, version_id, call.caller.access)
 

@@ -93,7 +93,9 @@ def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[Pas
                 yield replace(one, version=replace(one.version, created=moves[0].target_created))
 
 
-def find_earlier_version(view: View, path: TreePath, version_id: str, access: Access) -> Version | None:
+def find_earlier_version(
+    view: View, path: TreePath, version_id: str, access: Access
+) -> Version | None:
     """Return one of the `earlier_versions` by its id."""
     found = (one.version for one in earlier_versions(view, path, access))
     return next((version for version in found if version.id == version_id), None)
@@ -142,7 +144,9 @@ def losing_versions(repository: Repository, view: View, path: TreePath) -> Itera
             yield PastVersion(loser, when, end, arrival=Arrival(loser.updated))
 
 
-def discarded_versions(repository: Repository, view: View, path: TreePath) -> Iterator[PastVersion]:
+def discarded_versions(
+    repository: Repository, view: View, path: TreePath
+) -> Iterator[PastVersion]:
     """Yield the `losing_versions` that a policy has discarded."""
     return (one for one in losing_versions(repository, view, path) if one.end == "given up")
 

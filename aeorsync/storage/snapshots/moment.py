@@ -143,7 +143,9 @@ class _SubtreeState:
     was_empty: bool = True  # whether nothing existed at or below the path
 
 
-def _read_subtree_state(view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]) -> _SubtreeState:
+def _read_subtree_state(
+    view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]
+) -> _SubtreeState:
     look = _SubtreeState()
     undated: dict[bytes, Version] = {}
     trees = [view.at(*snapshot.trees) for snapshot in around]
@@ -226,7 +228,9 @@ def _forgotten(
 # Move detection
 
 
-def _find_moved(view: View, look: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int) -> None:
+def _find_moved(
+    view: View, look: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int
+) -> None:
     """Detect files that were moved by older nodes, which do not record arrivals.
 
     ``look`` holds the states without move detection and is updated in place. ``deleted`` holds the
@@ -257,7 +261,12 @@ def _origin(view: View, path: TreePath, look: _SubtreeState) -> TreePath | None:
 
 
 def _moved(
-    view: View, place: TreePath, there: _SubtreeState, path: TreePath, here: _SubtreeState, access: Access
+    view: View,
+    place: TreePath,
+    there: _SubtreeState,
+    path: TreePath,
+    here: _SubtreeState,
+    access: Access,
 ) -> dict[bytes, _State]:
     """Return the past states of a move's source, mapped to its destination ``path``."""
     old, new = to_key(place), to_key(path)
@@ -272,7 +281,9 @@ def _moved(
     return states
 
 
-def without_private(view: View, found: Sequence[PathDifference]) -> tuple[list[PathDifference], list[TreePath]]:
+def without_private(
+    view: View, found: Sequence[PathDifference]
+) -> tuple[list[PathDifference], list[TreePath]]:
     """Return the differences that a restore may revert, and the skipped private folders."""
     left, private = spared(
         view, {one.path: one.was is not None and one.was.kind == Kind.DIRECTORY for one in found}
@@ -290,7 +301,7 @@ def restorable(
     blocks a file that previously had its path.
     """
     possible = [one for one in found if one.is_known and not one.lacks(absent)]
-    staying = _staying(view, possible)
+    staying = _remaining_paths(view, possible)
     staying_or_back = {*staying, *(one.path for one in possible if one.was is not None)}
     holding = {up for path in staying_or_back for up in ancestors(path)}
     changes: list[PathDifference] = []
@@ -313,7 +324,7 @@ def _loses_directory(then: PathDifference) -> bool:
     return now and not was
 
 
-def _staying(view: View, changes: Sequence[PathDifference]) -> set[TreePath]:
+def _remaining_paths(view: View, changes: Sequence[PathDifference]) -> set[TreePath]:
     """Return the paths that the changes leave in the directories that they would remove."""
     gone = {one.path for one in changes if one.was is None}
     removed = {one.path for one in changes if _loses_directory(one)}

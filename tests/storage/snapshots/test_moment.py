@@ -12,7 +12,12 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.commit.past import find_past, past_versions
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.moment import PathDifference, differences, restore_moment, snapshots_around
+from aeorsync.storage.snapshots.moment import (
+    PathDifference,
+    differences,
+    restore_moment,
+    snapshots_around,
+)
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, SETTLED
 from tests.storage.maintenance.test_purging import carry_out, purge
 from tests.storage.shortcuts import snapshot
