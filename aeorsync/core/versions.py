@@ -216,7 +216,7 @@ def covers(vector: Vector, dot: Dot) -> bool:
 
 
 def is_valid_vector(vector: Vector, max_length: int) -> bool:
-    """Whether a vector from a peer is strictly sorted, in range, and no longer than ``max_length``."""
+    """Whether a peer's vector is strictly sorted, in range and within ``max_length``."""
     members = [incarnation for incarnation, _ in vector]
     return (
         len(members) <= max_length

@@ -35,7 +35,7 @@ _OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN, _TOO_DEEP = range(1, 6)
 
 
 def writable_filter(table: PolicyTable, node_id: int) -> Filters:
-    """Return where a node may change files; nowhere if that is too much for globs."""
+    """Return the paths that a node may change, or none if globs cannot express them."""
     try:
         return _build_filter(_layers(table, node_id))
     except BadRequestError:
@@ -94,7 +94,7 @@ def _layers(table: PolicyTable, node_id: int) -> dict[int, list[TreePath]]:
 
 
 def _build_filter(layers: dict[int, list[TreePath]]) -> Filters:
-    """Return the filter for all Unicode forms of the folders; if that is too long, as stated."""
+    """Return the filter for all Unicode forms of the folders, or one form if too long."""
     try:
         return _filter_of(layers, _in_any_form)
     except BadRequestError:

@@ -124,7 +124,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_limited(self) -> bool:
-        """Whether rules of its own, or of keys it was made with, bind it."""
+        """Whether the key has rules of its own or inherited from the keys that created it."""
         return bool(self.rules) or any(self.bounds)
 
     @classmethod

@@ -64,7 +64,7 @@ class NodeCertificate:
         return {str(one.value) for one in _subject_alt_names(names)} <= self.names
 
     def needs_renewal(self, now: datetime) -> bool:
-        """Whether it should be renewed: a third of its life is left, or its times are wrong."""
+        """Whether at most a third of the lifetime remains, or the dates are wrong."""
         rest = (self.valid_until - self.valid_from) / 3
         return not self.valid_from <= max(now, _LAUNCH) <= self.valid_until - rest
 

@@ -1,12 +1,12 @@
-"""Short codes, each of which stands for an API key, once.
+"""Short single-use codes that can be exchanged for an API key.
 
     7-river-lamp
     |  |
     |  two of the 2,048 words: the secret
-    the number, by which the node finds it; no secret
+    the number by which the node looks up the code; not secret
 
-A node ends a code after three wrong ones, so a stranger has one chance in 1.4 million. What is no
-word of the list is noticed before anything is sent.
+A node revokes a code after three wrong attempts, so an attacker has one chance in 1.4 million.
+Words that are not in the list are detected before anything is sent.
 """
 
 import re
@@ -30,7 +30,7 @@ class Code(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> "Code":
-        """Return the code that a person typed, in any case, with hyphens or blanks."""
+        """Parse a code in any letter case, separated by hyphens or spaces."""
         found = _FORM.fullmatch(text)
         if found is None:
             raise BadRequestError("a code is a number and two words, like 7-river-lamp")
@@ -50,10 +50,10 @@ class Code(msgspec.Struct, frozen=True):
 
 
 def looks_like_code(text: str) -> bool:
-    """Whether somebody gave a code, perhaps a misspelt one, where a key is asked for."""
+    """Whether the text is a code, possibly misspelled, rather than a key."""
     return _FORM.fullmatch(text) is not None
 
 
 def draw_words(below: Callable[[int], int]) -> str:
-    """Return the words of a new code; ``below`` draws a random number below another."""
+    """Return the words of a new code. ``below`` returns a random number below its argument."""
     return "-".join(WORDS[below(len(WORDS))] for _ in range(2))

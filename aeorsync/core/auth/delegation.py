@@ -1,15 +1,15 @@
-"""Limits API keys that are made with other API keys: a new key allows no more than its maker.
+"""Limits API keys created with other keys: a new key allows no more than its parent.
 
-    made with                          inherits                                expires
-    ---------                          --------                                -------
+    created with                       inherits                                expires
+    ------------                       --------                                -------
     a root key without rules           nothing                                 as requested
-    a key with rules, or with bounds   both, as bounds: all of them have to    as requested, or
-                                       allow, whatever its own rules say       with that key
-    a key that only its user's rules   nothing, but it leans on the user: it   as requested
-    bind                               may do nothing when these are gone
+    a key with rules, or with bounds   both, as bounds, which must all allow   as requested, or
+                                       an operation in addition to its rules   with the parent
+    a key limited only by its user's   nothing, but it depends on the user's   as requested
+    rules                              rules and allows nothing without them
 
-So no chain of keys leads to more permissions than its first key had. Inherited rules are copies:
-changing the rules of a key later changes nothing about the keys that were made with it.
+No chain of keys therefore leads to more permissions than its first key had. Inherited rules are
+copies: changing a key's rules later does not affect the keys created with it.
 """
 
 from collections.abc import Sequence
@@ -55,7 +55,7 @@ def inherit(record: KeyRecord, maker: KeyRecord | None) -> KeyRecord:
 
 
 def require_light_with(record: KeyRecord, maker: KeyRecord) -> None:
-    """Refuse new rules that take too long to match, together with those that they inherit."""
+    """Reject new rules that, together with inherited rules, are too expensive to match."""
     own = [Glob.parse(rule.glob) for rule in record.rules]
     if any(glob.weight for glob in own):
         inherited = dict.fromkeys(rule for rules in (*maker.bounds, maker.rules) for rule in rules)
@@ -81,13 +81,13 @@ def descendants(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
 
 
 def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
-    """Return when a key expires that is valid for ``days`` days, which are brought into range.
+    """Return the expiry time of a key that is valid for ``days``, clamped to the allowed range.
 
-    Counts from `EARLIEST_MS` at the earliest, so that a key made while the clock of this machine
-    was not set yet is valid for as long.
+    The period starts no earlier than `EARLIEST_MS`, so a key created before the machine's clock
+    was set still gets its full lifetime.
 
-    Raises `BadRequestError` if ``minutes``, which stand for days, are given beside them or out of
-    range.
+    ``minutes`` is an alternative to ``days``. Raises `BadRequestError` if both are given or
+    ``minutes`` is out of range.
     """
     most = MOST_DAYS * _DAY_MINUTES
     if minutes is None:
@@ -101,7 +101,7 @@ def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
 
 
 def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
-    """Return a sentence for each rule that names a path, and holds for nothing below it."""
+    """Return a warning for each rule that names a path but does not cover its contents."""
     globs = [rule.glob for rule in rules if rule.permitted != _METRICS]
     return tuple(
         f"the rule {glob} is for that path alone; what is in a folder needs {inside}"
@@ -111,7 +111,7 @@ def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
 
 
 def check_label(label: str | None) -> str | None:
-    """Return a label that a person can read, on one line."""
+    """Check that a label is printable and fits on one line, and return it."""
     if label is not None and (len(label) > MAX_LABEL or not label.isprintable()):
         raise BadRequestError(f"a label has at most {MAX_LABEL} characters that can be seen")
     return label

@@ -1,11 +1,11 @@
-"""Tells the certificate authorities of clusters apart, for people and programs."""
+"""Computes and parses the fingerprints that identify certificate authorities."""
 
 from typing import Final
 
 from aeorsync.errors import BadRequestError
 
 ORGANIZATION: Final = "aeorsync"
-"""In the name of each authority that a cluster derives from its signing key."""
+"""The organization name of every CA that a cluster derives from its signing key."""
 _DIGITS: Final = 64
 
 
@@ -19,7 +19,7 @@ def fingerprint(certificate: str) -> str:
 
 
 def parse_fingerprint(text: str) -> str:
-    """Return a fingerprint that a person copied, perhaps with colons or in capitals."""
+    """Parse a fingerprint, accepting colons and upper case."""
     digits = text.strip().lower().removeprefix("sha256:").replace(":", "").replace(" ", "")
     if len(digits) != _DIGITS or set(digits) - set("0123456789abcdef"):
         raise BadRequestError(

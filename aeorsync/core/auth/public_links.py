@@ -1,17 +1,17 @@
-"""Public links: keys with a page, for people without a key.
+"""Public links: restricted keys that give people without an API key access to a web page.
 
     https://files.example/s/q7Rk2mVx9TzWc4HnYb8LpA
                             |
                             secret: 128 bits, in letters and digits
 
-A public link is the record of a key (`core.auth.api_keys`) with one more field. So it replicates,
-ends, is revoked and is limited like any key. The secret is no bearer: the digest of the key is
-that of random bytes which nobody has, and the page is the only door. Nodes of an older version
-ignore the field, and so open nothing.
+A public link is a key record (`core.auth.api_keys`) with one more field. It therefore replicates,
+expires, is revoked and is limited like any key. The secret is not a bearer credential: the key's
+digest comes from random bytes that nobody has, so the page is the only way in. Older nodes ignore
+the field and grant no access.
 
-*It follows the file or directory, not the name.* The record has the path, and the identity of what
-was shared (`storage.changes.identity`). While something else is at the path, or nothing, the link
-is suspended.
+*A link follows the file or directory, not the name.* The record holds the path and the identity of
+the shared item (`storage.changes.identity`). The link is suspended while the path is missing or
+holds a different item.
 """
 
 import re
@@ -28,11 +28,11 @@ from aeorsync.core.paths import TreePath
 SECRET: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
 USUAL_DAYS: Final = 30
 USUAL_SPACE: Final = 10 * 10**9
-"""Most bytes that are handed in by one link, if its maker said nothing else."""
+"""The default maximum number of bytes that can be uploaded through one link."""
 _FEWEST_NAMES: Final = 10_000
 _SPACE_FOR_A_NAME: Final = 10**6
 GONE: Final = -1
-"""A time at which nothing came to be, so that a link with it shows nothing."""
+"""A creation time that no item has, so a link with this value shares nothing."""
 UNTITLED: Final = "Shared files"
 MAX_TITLE: Final = 128  # characters
 _SIZE: Final = 16  # bytes
@@ -45,24 +45,24 @@ _HAND_IN: Final = "c-------"
 
 
 class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
-    """What makes a key a public link."""
+    """The fields that make a key a public link."""
 
     # Digest of the secret in its address, in hex.
     secret_hash: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
-    path: str  # what it shows, or the folder that takes what is handed in
-    # When what is at the path came to be, in ms since the Unix epoch; 0 for a folder without an
-    # entry of its own, such as the root. Or `GONE`.
+    path: str  # the shared path, or the folder that receives uploads
+    # Creation time of the item at the path, in ms since the Unix epoch, or `GONE`. The value is 0
+    # for a folder without its own entry, such as the root.
     thing_created: int
     title: str
-    hand_in: bool = False  # whether people hand in files, and see none
+    hand_in: bool = False  # whether this is an upload link, which shows no files
     # Hash of the password (`runtime.passwords`); None if there is none.
     password_hash: str | None = None
-    downloads: int | None = None  # after how many downloads it ends; None for never
-    space: int = USUAL_SPACE  # most bytes that may be handed in
+    downloads: int | None = None  # download limit; None for unlimited
+    space: int = USUAL_SPACE  # maximum number of bytes that may be uploaded
 
     @property
     def most_names(self) -> int:
-        """Most files and folders that may be handed in: empty ones cost every node, too."""
+        """Maximum number of uploaded files and folders. Even empty ones burden every node."""
         return max(_FEWEST_NAMES, self.space // _SPACE_FOR_A_NAME)
 
     @property
@@ -70,14 +70,14 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
         """The rules of the key: globs and flags."""
         names = paths.to_names(TreePath(self.path))
         rules = rules_inside(names, _HAND_IN if self.hand_in else _LOOK)
-        # Who hands in makes what is in the folder, never the folder.
+        # An upload link may create entries in the folder, but not the folder itself.
         return tuple(rules[-1:] if self.hand_in else rules)
 
 
 def secret_of(key_id: UUID, seal: bytes) -> str:
-    """Return the secret of a link, which only nodes of its cluster can make.
+    """Derive the secret of a link. Only nodes of its cluster can compute it.
 
-    So it is stored nowhere, and can still be shown again to the one who made the link.
+    The secret is therefore never stored, but can still be shown again to the link's creator.
 
     ``seal`` is `Node.seal_secret`.
     """
@@ -91,11 +91,11 @@ def secret_of(key_id: UUID, seal: bytes) -> str:
 
 
 def digest(secret: str) -> str:
-    """Return what the record keeps instead of a secret."""
+    """Return the digest that the record stores instead of the secret."""
     return blake3(secret.encode(), derive_key_context=_DIGEST_CONTEXT).hexdigest()
 
 
 def title_of(path: TreePath) -> str:
-    """Return the title of a link whose maker gave none: the name, as far as it can be seen."""
+    """Return the default title of a link: the printable characters of the name."""
     seen = "".join(letter for letter in paths.name(path) if letter.isprintable())
     return seen[:MAX_TITLE].strip() or UNTITLED

@@ -46,8 +46,8 @@ GRACE_MS = 60_000
 RENEWED_MS = 86_400_000
 """How often a login session in a browser is prolonged while it is used."""
 MAX_CHAINS = 20
-"""Login sessions of one key, and as many in browsers; a further one replaces the one that was
-refreshed longest ago."""
+"""Maximum login sessions per key, counted separately for browsers. A new session evicts the least
+recently refreshed one."""
 SECRET_SIZE = 24  # bytes of the session's name and the first secret together
 MAX_RECORD = 4096  # bytes of JSON
 
@@ -58,7 +58,7 @@ _MARK_CONTEXT = "aeorsync 2026 refresh chain mark v1"
 
 
 class RefreshToken(msgspec.Struct, frozen=True):
-    """A token as its holder has it."""
+    """A refresh token as presented by its holder."""
 
     half: str  # first 16 hex digits of the UUID of the key
     chain: str  # names the login session, together with `half`; 16 hex digits
@@ -66,7 +66,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> "RefreshToken":
-        """Return the token with this text; a malformed one gets the same `refusal` as any."""
+        """Parse a token. A malformed token raises the same error as any invalid token."""
         if not (form := _FORM.match(text)):
             raise refusal()
         return cls(half=form[1], chain=form[2], text=text)
@@ -102,7 +102,7 @@ def successor(token: RefreshToken, secret: bytes) -> RefreshToken:
 
 
 def refusal() -> UnauthorizedError:
-    """Return the one error for every invalid token."""
+    """Return the error shared by all invalid tokens."""
     return UnauthorizedError("Invalid refresh token; log in with the API key again")
 
 
@@ -116,8 +116,8 @@ class LoginSession(msgspec.Struct, frozen=True, kw_only=True):
     # Digest of the previous token; None while the first one is current.
     previous: Digest | None = None
     is_revoked: bool = False  # whether the session was revoked, which cannot be undone
-    # Whether a browser keeps the token; absent in records of other sessions, which are so the same
-    # bytes on nodes that know no such field.
+    # Whether a browser holds the token. The field is omitted for other sessions, so their records
+    # are byte-identical on nodes that predate it.
     in_browser: bool | UnsetType = UNSET
 
     @classmethod

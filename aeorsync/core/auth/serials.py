@@ -1,13 +1,13 @@
-"""Serial numbers of certificates: the serial of a node's own certificate says whose it is.
+"""Certificate serial numbers, which identify the node that a certificate belongs to.
 
-    bytes    hold
-    -----    ----
+    bytes    content
+    -----    -------
     8        the node id
-    4        when the key of the certificate was made, in seconds since the Unix epoch
+    4        when the certificate's key was created, in seconds since the Unix epoch
     4        when the certificate was signed
 
-A renewed certificate keeps its key. So whoever revokes one revokes what the node renews it with,
-too, and the node is back only with a new key, which a person has to make.
+A renewed certificate keeps its key. Revoking a certificate therefore also revokes its renewals.
+The node can return only with a new key, which an administrator has to create.
 """
 
 from typing import Final, NamedTuple
@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from aeorsync.errors import BadRequestError
 
 _MAX_DIGITS: Final = 40
-"""As long as a serial may be by RFC 5280."""
+"""The maximum length of a serial under RFC 5280."""
 _TIME: Final = 32
 _MASK: Final = (1 << _TIME) - 1
 
@@ -37,14 +37,14 @@ class Serial(NamedTuple):
 
 
 def revokes(revoked: int, shown: int) -> bool:
-    """Whether the revocation of one serial holds for a certificate with another."""
+    """Whether revoking the serial ``revoked`` also revokes the serial ``shown``."""
     was, now = Serial.of(revoked), Serial.of(shown)
     is_of_node = was.node_id == now.node_id != 0
     return revoked == shown or (is_of_node and was.key_made >= now.key_made)
 
 
 def parse_serial(text: str) -> int:
-    """Return the serial that a person or a program copied: hex digits, perhaps with colons."""
+    """Parse a serial from hex digits, accepting colons."""
     digits = text.strip().lower().removeprefix("0x").replace(":", "").replace(" ", "")
     if 0 < len(digits) <= _MAX_DIGITS and set(digits) <= set("0123456789abcdef"):
         return int(digits, 16)

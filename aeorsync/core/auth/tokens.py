@@ -71,7 +71,7 @@ class SigningKey:
         return key
 
     def to_file(self) -> str:
-        """Return what `from_file` reads; a secret."""
+        """Serialize the key for `from_file`. The result is a secret."""
         return f"{self.to_text()}\ncheck {self.fingerprint}\n"
 
     def to_text(self) -> str:
@@ -80,7 +80,7 @@ class SigningKey:
 
     @property
     def fingerprint(self) -> str:
-        """16 hex digits by which people tell keys apart; they do not reveal the key."""
+        """16 hex digits that identify the key to users without revealing it."""
         context = "aeorsync 2026 key fingerprint for people"
         return blake3(self.seed, derive_key_context=context).hexdigest(8)
 
@@ -126,7 +126,7 @@ class Claims(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 _decode = msgspec.json.Decoder(Claims).decode
 
 
-def mint(  # one parameter a claim
+def mint(  # one parameter per claim
     key: SigningKey,
     subject: UUID,
     *,

@@ -29,11 +29,11 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
     updated_at: int  # milliseconds since the Unix epoch
     email: str | None = None  # for people; nothing is ever sent to it
     tags: tuple[str, ...] = ()
-    # The most that any key of the user may do. If empty, only the rules of each key count, and a
-    # key without rules may do nothing.
+    # The upper limit for every key of the user. If empty, only each key's own rules apply, and a
+    # key without rules allows nothing.
     rules: tuple[KeyRule, ...] = ()
-    # Further lists of rules that have to allow, too; they grant nothing. They come from changes
-    # that were made on several nodes at once.
+    # Additional rule lists that must also allow an operation, but grant nothing. They result from
+    # concurrent changes on several nodes.
     bounds: tuple[tuple[KeyRule, ...], ...] = ()
     is_active: bool = True  # whether any key of the user works
 
@@ -48,15 +48,15 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def limits(self) -> tuple[tuple[KeyRule, ...], ...]:
-        """All lists of rules that bind the user's keys; the first is what was granted."""
+        """All rule lists that restrict the user's keys. The first holds the granted rules."""
         return self.rules, *self.bounds
 
 
 def join_records(versions: Sequence[UserRecord]) -> UserRecord:
-    """Return the record that is valid after several nodes changed one at once.
+    """Merge versions of a user record that several nodes changed concurrently.
 
-    ``versions`` begins with the winner. Restrictions of every version stay valid: a deactivation,
-    and rules.
+    ``versions`` begins with the winner. The restrictions of every version, deactivation and rules,
+    stay in force.
     """
     shown = versions[0]
     if len(versions) == 1:
@@ -74,7 +74,7 @@ def join_records(versions: Sequence[UserRecord]) -> UserRecord:
 
 
 def check_username(name: str) -> str:
-    """Return a name in its one spelling (NFC)."""
+    """Validate a username and return it in NFC."""
     name = unicodedata.normalize("NFC", name)
     if not name or len(name) > MAX_NAME:
         raise BadRequestError(f"a username has 1 to {MAX_NAME} characters")
@@ -95,7 +95,10 @@ def fold(name: str) -> str:
 
 
 def duplicates(users: Iterable[UserRecord]) -> set[UUID]:
-    """Return the ids of users whose name an older user has; two nodes may give a name at once."""
+    """Return the ids of users whose name duplicates that of an older user.
+
+    Duplicates arise when two nodes assign the same name concurrently.
+    """
     seen: set[str] = set()
     found: set[UUID] = set()
     for user in sorted(users, key=lambda one: (one.created_at, one.user_id)):

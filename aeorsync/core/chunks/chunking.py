@@ -20,18 +20,18 @@ if TYPE_CHECKING:
 MIN_CHUNK = 64 * 1024
 AVERAGE_CHUNK = 128 * 1024
 MAX_CHUNK = 256 * 1024
-"""Also the largest chunk the wire carries."""
+"""Also the maximum chunk size of the wire protocol."""
 
 
 @cache
 def _cutter() -> "FastCDC":
-    from pyfastcdc import FastCDC  # noqa: PLC0415  # only where there is something to cut
+    from pyfastcdc import FastCDC  # noqa: PLC0415  # import only when chunking is needed
 
     return FastCDC(avg_size=AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_CHUNK)
 
 
 class Chunking:
-    """How the bytes of a file become chunks; a private folder has a way of its own."""
+    """The strategy that splits a file into chunks. Private folders use their own."""
 
     longest = MAX_CHUNK
 
@@ -89,7 +89,7 @@ class Chunker:
             if first >= before:
                 fresh = fresh[first - before :]
             else:
-                # The cutter reads two bytes at a time, so it had not seen an odd last byte before.
+                # The chunker reads two bytes at a time, so it had not yet seen an odd last byte.
                 fresh = memoryview(self._rest[first:] + data)
         start = 0
         for stop in self._certain(fresh):
@@ -98,7 +98,7 @@ class Chunker:
         self._rest = bytes(fresh[start:])
 
     def _certain(self, data: Buffer) -> Iterator[int]:
-        """Yield where chunks end, except an end that more data could still move."""
+        """Yield chunk boundaries, except a boundary that more data could still move."""
         stop = 0
         for length in self._chunking.lengths(data):
             stop += length

@@ -21,10 +21,10 @@ from operator import itemgetter
 from typing import Final
 
 MAX_BASES: Final = 4
-"""Old chunks that are returned for one new chunk, at most."""
+"""Maximum number of old chunks returned for one new chunk."""
 
 Reference = tuple[bytes, int]
-"""Id of a chunk, and the bytes of the file it stands for."""
+"""A chunk id and the number of file bytes that the chunk covers."""
 _Span = tuple[bytes, int, int]
 _high: Final = itemgetter(2)
 

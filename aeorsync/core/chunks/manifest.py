@@ -33,14 +33,14 @@ from aeorsync.errors import CorruptError
 INLINE = 32
 """References an entry keeps inline before a manifest is made."""
 DENSITY = 1024
-"""File bytes a data chunk covers, at least and on average."""
+"""Minimum average number of file bytes that a data chunk covers."""
 SLACK = 64
-"""Data chunks a file may have beyond that."""
+"""Number of data chunks that a file may have beyond the `DENSITY` limit."""
 _PIECE_MAX = 128
 _CUT_MASK = 0x1F
 
 ReadChunk: TypeAlias = Callable[[bytes], bytes]
-"""Plain bytes of a chunk by its id; raises when it is not there."""
+"""Returns the plain bytes of a chunk by its id, and raises if the chunk is missing."""
 
 
 class ReferenceList:
@@ -76,7 +76,7 @@ class ReferenceList:
             if len(level) == _PIECE_MAX or not chunk[-1] & _CUT_MASK:
                 self._close_piece(depth)
         elif len(level) > INLINE:
-            # It is not short any more: cut it from its beginning, below a new level.
+            # The list no longer fits inline. Split it from the start and add a level above it.
             self._levels[depth:] = [], []
             for reference in level:
                 self._add(depth, *reference)

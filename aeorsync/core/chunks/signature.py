@@ -40,21 +40,21 @@ def _cutter() -> "FastCDC":
 
 
 def describe(plain: bytes | memoryview) -> bytes:
-    """Return the parts of a chunk."""
+    """Return the signature of a chunk: the size and mark of each part."""
     return b"".join(_PART.pack(size, mark) for _, size, mark in _parts(plain))
 
 
 def check_parts(described: bytes) -> bytes:
-    """Return the parts of a chunk as another node or client sent them."""
+    """Validate and return a chunk signature received from another node or client."""
     if len(described) % _PART.size:
         raise BadRequestError("the parts of a chunk are cut off")
     return described
 
 
 def write_steps(plain: bytes, described: Sequence[bytes]) -> bytes:
-    """Return the steps that make a chunk from the joined old ones.
+    """Return the delta steps that build a chunk from the concatenated old chunks.
 
-    ``described`` has the parts of each old chunk, as `describe` returns them.
+    ``described`` holds the signature of each old chunk, as returned by `chunk_signature`.
     """
     places: dict[tuple[int, bytes], int] = {}
     offset = 0

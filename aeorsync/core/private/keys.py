@@ -1,12 +1,12 @@
-"""The key of a private folder: encrypts its names and its contents, and says where files are cut.
+"""The key of a private folder, which encrypts names and content and selects chunk boundaries.
 
     body  = codec (u8) ‖ length (u24) ‖ bytes ‖ zeros, up to `padded`
     nonce = first 24 bytes of keyed BLAKE3(body)
     piece = length of box (u32) ‖ nonce ‖ box = XChaCha20-Poly1305(body)
 
-The nonce depends on nothing but the bytes. So crashes, clones of a machine and two writers never
-encrypt different bytes under one nonce, and equal bytes make equal pieces: an interrupted upload
-goes on, and a file that is moved does not travel again.
+The nonce depends only on the data. Crashes, cloned machines and concurrent writers therefore never
+encrypt different data under the same nonce. Equal data yields equal pieces, so an interrupted
+upload can resume and a moved file is not uploaded again.
 """
 
 import base64
@@ -36,11 +36,11 @@ FORMAT: Final = 1
 CONTEXT: Final = f"aeorsync private {FORMAT}"
 KEY_SIZE: Final = 32
 MAX_PLAIN: Final = 63 * 4096 - 4
-"""Bytes in one piece: the most that, padded and encrypted, still fit into a chunk."""
+"""Maximum plaintext bytes in a piece that still fits in a chunk once padded and encrypted."""
 PIECE_HEAD: Final = 28
 """Bytes of a piece before its box."""
 GOES_ON: Final = "+"
-"""Ends the first part of a long name, which is a folder on the node."""
+"""Terminates the first part of a long name, which is stored as a directory on the node."""
 
 Use: TypeAlias = Literal["data", "seal", "gone", "label"]
 _PLAIN, _ZSTD = 0, 1
@@ -71,7 +71,7 @@ class FolderKey(Chunking):
     def __init__(self, secret: bytes) -> None:
         self.secret = secret
         self.id = self._derive("id", 16).hex()
-        """Tells this key from others, and nothing else."""
+        """Identifies the key without revealing anything about it."""
         self._siv = AESSIV(self._derive("names", 64))
         self._boxes = {use: self._derive(use) for use in get_args(Use)}
         self._nonces = {use: self._derive(f"{use} nonce") for use in get_args(Use)}
@@ -122,7 +122,7 @@ class FolderKey(Chunking):
     # Cuts
 
     def lengths(self, data: Buffer) -> Iterator[int]:
-        """Yield the lengths of the parts, which tell nothing to who lacks the key."""
+        """Yield the lengths of the parts, which reveal nothing without the key."""
         cutter, permutation = self._cuts
         for part in cutter.cut_buf(bytes(data).translate(permutation)):
             yield part.length
@@ -140,7 +140,7 @@ class FolderKey(Chunking):
     # Names
 
     def hide(self, path: str) -> str:
-        """Return a path as the node has it."""
+        """Encrypt a path to the form that the node stores."""
         if not path:
             return ""
         folder, _, name = path.rpartition("/")
@@ -152,7 +152,7 @@ class FolderKey(Chunking):
         return f"{above}/{text}" if above else text
 
     def show(self, hidden: str) -> str:
-        """Return the path that `hide` has hidden, or raise `ForgedError`."""
+        """Decrypt a path that `hide` encrypted, or raise `ForgedError`."""
         above, names = "", []
         for text in hidden.replace(f"{GOES_ON}/", GOES_ON).split("/") if hidden else ():
             try:
@@ -165,13 +165,13 @@ class FolderKey(Chunking):
             part = text.replace(GOES_ON, f"{GOES_ON}/")
             above = f"{above}/{part}" if above else part
         path = "/".join(names)
-        # Base64 has several spellings of the same bytes, and each would be an entry of its own.
+        # Base64 has several encodings of the same bytes, and each would be a separate entry.
         if not all(map(_is_name, names)) or self.hide(path) != hidden:
             raise ForgedError("its name is none that aeorsync gives")
         return path
 
     def path_id(self, path: str) -> bytes:
-        """Return what stands for a path in notes of deletions, which outlive its name."""
+        """Return the id of a path in deletion records, which outlive the path's name."""
         return blake3(path.encode(), key=self._paths).digest(16)
 
 

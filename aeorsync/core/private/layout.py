@@ -1,10 +1,10 @@
-"""Where the parts of a private folder lie on a node; all that a node knows of the format.
+"""The layout of a private folder on a node. Nodes know nothing else about the format.
 
-/diary                                    the sign: a file, so older clients find no folder
-/diary.private/NAME/NAME                  files and folders, encrypted
-/diary.private/.aeorsyncignore            ``*``: homes of a folder above leave it alone
-/diary.private/.aeorsync-private/keys/    ``kdf.json``, and a slot for each passphrase
-/diary.private/.aeorsync-private/gone/    notes of what somebody with the key deleted
+/diary                                   the marker file, so older clients find no folder
+/diary.private/NAME/NAME                 encrypted files and folders
+/diary.private/.aeorsyncignore           ``*``, so clients that sync a parent folder skip it
+/diary.private/.aeorsync-private/keys/   ``kdf.json``, and a slot for each passphrase
+/diary.private/.aeorsync-private/gone/   records of deletions made by key holders
 """
 
 from typing import Final
@@ -23,5 +23,5 @@ SEALED_TYPE: Final = "application/vnd.aeorsync.sealed"
 
 
 def is_sign(media_type: str | None) -> bool:
-    """Whether a file of this media type stands for a private folder."""
+    """Whether a file of this media type is the marker file of a private folder."""
     return (media_type or "").partition(";")[0] == SIGN_TYPE

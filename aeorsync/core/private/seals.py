@@ -1,13 +1,15 @@
-"""Seals, which vouch for the files of a private folder, and notes, which vouch for deletions.
+"""Authenticates the files (seals) and deletions (deletion records) of a private folder.
 
-A file on the node is a seal and its pieces. The seal names the path and the pieces, so that files
-cannot be swapped or mixed, and has a *history*: for each writer, the number of its last edit that
-this version was made from. So a home that holds a version can tell whether what the node shows
-instead was made from it by somebody with the key. One number would not do: it cannot tell an old
-state from one that was written elsewhere at the same time, and would call that forged.
+A file on the node consists of a *seal*, which is an authenticated header, and its pieces. The seal
+names the path and the pieces, so files cannot be swapped or mixed. It also has a *history*: for
+each writer, the number of the last edit that this version derives from. A device that holds a
+version can thus verify that the node's current version was derived from it by a key holder. A
+single counter would not suffice, because it cannot distinguish an old state from a concurrent
+write and would report the latter as forged.
 
-A client *marks* the ids and ETags that it hands on with what it knows from the seal. So whoever
-keeps a version's id, as a ledger does, keeps its history, and an edit names what it was made from.
+A client *marks* the ids and ETags that it passes on with data from the seal. Any component that
+stores a version id, such as a ledger, thereby stores its history, and an edit names the version
+that it derives from.
 """
 
 import base64
@@ -21,16 +23,17 @@ from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
 from aeorsync.errors import UNREADABLE, ForgedError
 
 History: TypeAlias = dict[int, int]
-"""The number of an edit by the id of its writer."""
+"""Maps a writer id to an edit number."""
 Deletions: TypeAlias = dict[bytes, History]
 """What was deleted, by `FolderKey.path_id`."""
 HOMELESS: Final = 0
-"""The writer id that commands and programs share, since they keep nothing between runs."""
+"""The writer id shared by commands and programs that keep no state between runs."""
 BEGINNERS: Final = 1024
-"""A version that is made from none is written under a random id from 1 to this. Else a writer's
-edit of one side of a conflict would cover the other side, if he had begun that. They are few, so
-that the note of a path stays small however often it is made and deleted.
-"""
+"""The highest writer id for versions without a parent, which use a random id from 1 up.
+
+Otherwise a writer's edit of one side of a conflict would cover the other side, if the same writer
+had created that side. The range is small, so the deletion record of a path stays small however
+often the path is created and deleted."""
 
 _MARK: Final = "~"
 _FLAW: Final = "!"
@@ -38,7 +41,7 @@ _encode: Final = msgspec.msgpack.Encoder(order="sorted").encode
 
 
 class Seal(msgspec.Struct, frozen=True, array_like=True):
-    """What somebody with the key says of one version."""
+    """The authenticated header of one version, written by a key holder."""
 
     kind: Literal["file", "symlink"]
     path: str
@@ -47,7 +50,7 @@ class Seal(msgspec.Struct, frozen=True, array_like=True):
     content: bytes  # BLAKE3 of the plain file; empty for a symlink
     pieces: bytes  # see `pieces_hash`
     mtime_ns: int
-    mode: int  # permission bits for a copy, as `core.modes` tells them
+    mode: int  # permission bits for a local copy; see `core.modes`
     target: str
 
     @property
@@ -57,19 +60,20 @@ class Seal(msgspec.Struct, frozen=True, array_like=True):
 
 
 def pieces_hash(ids: Iterable[bytes]) -> bytes:
-    """Return what a seal says of the chunk ids that follow it."""
+    """Return the hash that a seal stores for the chunk ids that follow it."""
     return content_hash(b"".join(ids))
 
 
 def close_seal(key: FolderKey, seal: Seal) -> bytes:
-    """Return the first piece of a file."""
+    """Encrypt a seal into the first piece of a file."""
     return key.encrypt("seal", _encode(seal))
 
 
 def open_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | None) -> Seal:
-    """Return the seal of the file at a path, or raise `ForgedError`.
+    """Decrypt and verify the seal of the file at a path, or raise `ForgedError`.
 
-    ``ids`` are those of the pieces after it; who passes None compares `Seal.content` instead.
+    ``ids`` are the ids of the following pieces. A caller that passes None must compare
+    `Seal.content` instead.
     """
     try:
         seal = msgspec.msgpack.decode(key.decrypt("seal", piece), type=Seal)
@@ -86,7 +90,7 @@ def open_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | No
 
 
 def joined(histories: Iterable[Mapping[int, int]]) -> History:
-    """Return the history of what is made from all of these."""
+    """Return the history of a version that derives from all the given histories."""
     found: History = {}
     for history in histories:
         for writer, edit in history.items():
@@ -95,20 +99,20 @@ def joined(histories: Iterable[Mapping[int, int]]) -> History:
 
 
 def edited(history: Mapping[int, int], writer: int, now_ms: int) -> History:
-    """Return a history after one more edit; by the clock, a writer need not count its edits."""
+    """Return a history with one more edit. Using the clock spares writers a counter."""
     return {**history, writer: max(now_ms, history.get(writer, 0) + 1)}
 
 
 def covers(history: Mapping[int, int], other: Mapping[int, int]) -> bool:
-    """Whether a version is another one, or was made from it."""
+    """Whether a version equals another version or derives from it."""
     return all(history.get(writer, 0) >= edit for writer, edit in other.items())
 
 
-# Notes
+# Deletion records
 
 
 def close_notes(key: FolderKey, deletions: Deletions) -> Iterator[bytes]:
-    """Yield notes, each of one piece, that hold some deletions."""
+    """Encrypt deletions into records of one piece each."""
     rows = [(name, sorted(history.items())) for name, history in sorted(deletions.items())]
     waiting = [rows] if rows else []
     while waiting:
@@ -120,7 +124,7 @@ def close_notes(key: FolderKey, deletions: Deletions) -> Iterator[bytes]:
 
 
 def open_note(key: FolderKey, piece: bytes) -> Deletions:
-    """Return the deletions in a note, or raise `ForgedError`."""
+    """Decrypt the deletions in a record, or raise `ForgedError`."""
     shape = list[tuple[bytes, list[tuple[int, int]]]]
     try:
         rows = msgspec.msgpack.decode(key.decrypt("gone", piece), type=shape)
@@ -139,12 +143,12 @@ def add_deletions(known: Deletions, more: Deletions) -> None:
 
 
 class Marked(NamedTuple):
-    """An id or ETag of the node, and what the seal of that version says."""
+    """An id or ETag from the node, combined with data from that version's seal."""
 
     text: str
     history: History
     mode: int = 0
-    flaw: str = ""  # why the version has no seal that holds; then it has no history
+    flaw: str = ""  # why the seal is invalid, if so; the history is then empty
 
     def __str__(self) -> str:
         if self.flaw:
@@ -169,5 +173,5 @@ class Marked(NamedTuple):
 
 
 def bare(marked: str | None) -> str:
-    """Return an id or ETag as the node has it."""
+    """Return an id or ETag without its mark, as the node knows it."""
     return Marked.parse(marked or "").text

@@ -47,7 +47,7 @@ class Kdf(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, data: bytes) -> "Kdf":
-        """Read the file; costs that make guessing easier, or opening endless, are forged."""
+        """Parse the file. Costs that are too weak or too expensive are treated as forged."""
         try:
             number = msgspec.json.decode(data, type=dict[str, object]).get("format")
             if isinstance(number, int) and number > FORMAT:
@@ -64,7 +64,7 @@ class Kdf(msgspec.Struct, frozen=True):
         return kdf
 
     def stretch(self, passphrase: str) -> "Stretched":
-        """Return the keys of a passphrase; that takes about a second, and `memory` bytes."""
+        """Derive the keys of a passphrase. This takes about a second and `memory` bytes."""
         if _GENERATED.fullmatch(passphrase.strip()):  # copied from paper, in any case
             passphrase = _grouped(re.sub(r"[-\s]", "", passphrase).lower())
         secret = unicodedata.normalize("NFC", passphrase).encode(errors="surrogateescape")
@@ -79,7 +79,7 @@ class Kdf(msgspec.Struct, frozen=True):
 
 
 class Stretched(NamedTuple):
-    """What argon2id makes of a passphrase."""
+    """The keys that argon2id derives from a passphrase."""
 
     check: bytes
     wrap: bytes
@@ -91,7 +91,7 @@ class Slot(msgspec.Struct, frozen=True):
     check: bytes
     nonce: bytes
     box: bytes
-    label: bytes  # a piece: whose passphrase it is
+    label: bytes  # encrypted name of the passphrase's owner
 
     @classmethod
     def make(cls, key: FolderKey, stretched: Stretched, label: str, nonce: bytes) -> "Slot":

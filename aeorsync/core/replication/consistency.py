@@ -20,7 +20,7 @@ from typing import Final, Literal
 from aeorsync.errors import BadRequestError
 
 Level = Literal["eventual", "quorum", "strong"] | int
-"""How many nodes must hold a write before its client gets the answer."""
+"""How many nodes must hold a write before the client gets a response."""
 MAX_NODES: Final = 1000
 _NUMBER: Final = re.compile("[0-9]{1,9}")
 
@@ -48,7 +48,7 @@ def strictest(one: Level, other: Level) -> Level:
 
 
 def count_needed(level: Level, voters: int) -> int:
-    """Return how many of so many voters must hold a write, the node that took it included."""
+    """Return how many voters must hold a write, including the node that accepted it."""
     if isinstance(level, int):
         return level + 1
     return {"eventual": 0, "quorum": voters // 2 + 1, "strong": voters}[level]
