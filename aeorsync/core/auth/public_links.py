@@ -61,7 +61,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     space: int = USUAL_SPACE  # maximum number of bytes that may be uploaded
 
     @property
-    def most_names(self) -> int:
+    def max_entries(self) -> int:
         """Maximum number of uploaded files and folders. Even empty ones burden every node."""
         return max(_FEWEST_NAMES, self.space // _SPACE_FOR_A_NAME)
 

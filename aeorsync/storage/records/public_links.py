@@ -217,7 +217,7 @@ def require_room(link: PublicLink, use: LinkUse) -> None:
         raise EndedError("this link has had its last download; ask whoever sent it")
     if link.hand_in and use.size > link.space:
         raise TooLargeError("this is more than may be handed in here; ask whoever sent the link")
-    if use.handed_in + use.folders > link.most_names:
+    if use.handed_in + use.folders > link.max_entries:
         raise TooLargeError("no more files may be handed in here; ask whoever sent the link")
 
 
