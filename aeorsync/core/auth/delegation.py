@@ -23,7 +23,7 @@ from aeorsync.core.globs import Glob, check_match_cost, is_literal_path
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError, DeniedError
 
-LEAST_DAYS = 1
+MIN_DAYS = 1
 MOST_DAYS = 3650
 USUAL_DAYS = 730
 MAX_BOUNDS = 16
@@ -92,7 +92,7 @@ def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     most = MOST_DAYS * _DAY_MINUTES
     if minutes is None:
         asked = USUAL_DAYS if days is None else days
-        minutes = min(max(asked, LEAST_DAYS), MOST_DAYS) * _DAY_MINUTES
+        minutes = min(max(asked, MIN_DAYS), MOST_DAYS) * _DAY_MINUTES
     elif days is not None:
         raise BadRequestError("say how long it works in days or in minutes, not in both")
     elif not 1 <= minutes <= most:
