@@ -24,7 +24,7 @@ from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError, DeniedError
 
 MIN_DAYS = 1
-MOST_DAYS = 3650
+MAX_DAYS = 3650
 USUAL_DAYS = 730
 MAX_BOUNDS = 16
 MAX_LABEL = 128  # characters
@@ -89,10 +89,10 @@ def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     ``minutes`` is an alternative to ``days``. Raises `BadRequestError` if both are given or
     ``minutes`` is out of range.
     """
-    most = MOST_DAYS * _DAY_MINUTES
+    most = MAX_DAYS * _DAY_MINUTES
     if minutes is None:
         asked = USUAL_DAYS if days is None else days
-        minutes = min(max(asked, MIN_DAYS), MOST_DAYS) * _DAY_MINUTES
+        minutes = min(max(asked, MIN_DAYS), MAX_DAYS) * _DAY_MINUTES
     elif days is not None:
         raise BadRequestError("say how long it works in days or in minutes, not in both")
     elif not 1 <= minutes <= most:
