@@ -25,7 +25,7 @@ from aeorsync.errors import BadRequestError, DeniedError
 
 MIN_DAYS = 1
 MAX_DAYS = 3650
-USUAL_DAYS = 730
+DEFAULT_DAYS = 730
 MAX_BOUNDS = 16
 MAX_LABEL = 128  # characters
 _METRICS = "-------y"  # asked of the root alone
@@ -91,7 +91,7 @@ def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     """
     most = MAX_DAYS * _DAY_MINUTES
     if minutes is None:
-        asked = USUAL_DAYS if days is None else days
+        asked = DEFAULT_DAYS if days is None else days
         minutes = min(max(asked, MIN_DAYS), MAX_DAYS) * _DAY_MINUTES
     elif days is not None:
         raise BadRequestError("say how long it works in days or in minutes, not in both")
