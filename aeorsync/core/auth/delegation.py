@@ -54,7 +54,7 @@ def inherit(record: KeyRecord, maker: KeyRecord | None) -> KeyRecord:
     return msgspec.structs.replace(record, **changes)
 
 
-def require_light_with(record: KeyRecord, maker: KeyRecord) -> None:
+def check_inherited_match_cost(record: KeyRecord, maker: KeyRecord) -> None:
     """Reject new rules that, together with inherited rules, are too expensive to match."""
     own = [Glob.parse(rule.glob) for rule in record.rules]
     if any(glob.weight for glob in own):

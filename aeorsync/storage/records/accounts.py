@@ -135,7 +135,7 @@ class Accounts:
         if record.user_id != ROOT or (maker_record is not None and maker_record.is_limited):
             self._require_room(record)
         if maker_record is not None:
-            delegation.require_light_with(record, maker_record)
+            delegation.check_inherited_match_cost(record, maker_record)
 
         def operation(keys: Edit[KeyRecord]) -> KeyRecord:
             user = self.users.records.edit(keys.draft).get(str(record.user_id))
