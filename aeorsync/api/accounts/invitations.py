@@ -303,7 +303,7 @@ def _record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:
         key_hash="0" * 64,
         user_id=terms.user_id,
         created_at=now,
-        expires_at=delegation.end_ms(now, delegation.MAX_DAYS),
+        expires_at=delegation.expiry_ms(now, delegation.MAX_DAYS),
         label=label,
         rules=_rules(terms),
     )

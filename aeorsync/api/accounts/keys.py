@@ -284,7 +284,7 @@ async def issue_key(
             key_hash="0" * 64,
             user_id=user_id,
             created_at=now,
-            expires_at=delegation.end_ms(now, days, minutes),
+            expires_at=delegation.expiry_ms(now, days, minutes),
             label=delegation.check_label(request.label),
             rules=read_rules(request.rules or ()),
         )
@@ -339,7 +339,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
         changes["rules"] = read_rules(patch.rules)
     if patch.expires_in_days is not UNSET:
         now = call.node.wall.now_ms()
-        changes["expires_at"] = delegation.end_ms(now, patch.expires_in_days)
+        changes["expires_at"] = delegation.expiry_ms(now, patch.expires_in_days)
 
     if patch.user_id is not UNSET:
         if patch.user_id not in await bridge.run(usernames, call.node.accounts):

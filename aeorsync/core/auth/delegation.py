@@ -80,7 +80,7 @@ def descendants(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
     return found - {key_id}
 
 
-def end_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
+def expiry_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     """Return the expiry time of a key that is valid for ``days``, clamped to the allowed range.
 
     The period starts no earlier than `EARLIEST_MS`, so a key created before the machine's clock

@@ -342,7 +342,7 @@ def new_root_key(now_ms: int, label: str = "root") -> tuple[str, KeyRecord]:
         key_hash="0" * 64,
         user_id=ROOT,
         created_at=now_ms,
-        expires_at=delegation.end_ms(now_ms, delegation.MAX_DAYS),
+        expires_at=delegation.expiry_ms(now_ms, delegation.MAX_DAYS),
         label=label,
     )
     return new_key(record)

@@ -129,9 +129,9 @@ def test_descendants_are_found_through_all_hands_also_if_they_claim_to_have_made
     ("days", "lives"), [(None, 730), (0, 1), (-5, 1), (1, 1), (3650, 3650), (10**9, 3650)]
 )
 def test_the_life_of_a_key_is_brought_into_range(days: int | None, lives: int) -> None:
-    assert delegation.end_ms(NOW, days) == NOW + lives * 86_400_000
+    assert delegation.expiry_ms(NOW, days) == NOW + lives * 86_400_000
     # Who is not told the time yet makes keys that last all the same.
-    assert delegation.end_ms(1000, days) > EARLIEST_MS
+    assert delegation.expiry_ms(1000, days) > EARLIEST_MS
 
 
 @pytest.mark.parametrize(("glob", "count"), [("/a", 1), (r"/a\[1\]", 1), ("/a*", 0), ("!/a", 0)])
