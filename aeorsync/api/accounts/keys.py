@@ -56,7 +56,7 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import paths
 from aeorsync.core.auth import delegation
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, read_rules
-from aeorsync.core.auth.public_links import USUAL_DAYS
+from aeorsync.core.auth.public_links import DEFAULT_DAYS
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.errors import (
@@ -277,7 +277,7 @@ async def issue_key(
     if link is not None:
         if request.rules:
             raise BadRequestError("the rules of a public link follow from its path")
-        days = USUAL_DAYS if days is None and minutes is None else days
+        days = DEFAULT_DAYS if days is None and minutes is None else days
     text, record = new_key(
         KeyRecord(
             key_id=ROOT,

@@ -26,7 +26,7 @@ from aeorsync.core.auth.access import rules_inside
 from aeorsync.core.paths import TreePath
 
 SECRET: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
-USUAL_DAYS: Final = 30
+DEFAULT_DAYS: Final = 30
 USUAL_SPACE: Final = 10 * 10**9
 """The default maximum number of bytes that can be uploaded through one link."""
 _FEWEST_NAMES: Final = 10_000
