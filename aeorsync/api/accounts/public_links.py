@@ -19,7 +19,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth import delegation, public_links
 from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
-from aeorsync.core.auth.public_links import USUAL_SPACE, PublicLink
+from aeorsync.core.auth.public_links import DEFAULT_UPLOAD_BYTES, PublicLink
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
@@ -136,7 +136,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         hand_in=request.hand_in,
         password_hash=await bridge.run(passwords.hash_password, password) if password else None,
         downloads=request.downloads,
-        space=request.space or USUAL_SPACE,
+        space=request.space or DEFAULT_UPLOAD_BYTES,
     )
     record = msgspec.structs.replace(record, label=record.label or title).with_public_link(link)
     may_write = request.hand_in or call.caller.access.may(path, Op.CREATE)

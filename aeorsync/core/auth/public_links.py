@@ -27,7 +27,7 @@ from aeorsync.core.paths import TreePath
 
 SECRET: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
 DEFAULT_DAYS: Final = 30
-USUAL_SPACE: Final = 10 * 10**9
+DEFAULT_UPLOAD_BYTES: Final = 10 * 10**9
 """The default maximum number of bytes that can be uploaded through one link."""
 _FEWEST_NAMES: Final = 10_000
 _SPACE_FOR_A_NAME: Final = 10**6
@@ -58,7 +58,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # Hash of the password (`runtime.passwords`); None if there is none.
     password_hash: str | None = None
     downloads: int | None = None  # download limit; None for unlimited
-    space: int = USUAL_SPACE  # maximum number of bytes that may be uploaded
+    space: int = DEFAULT_UPLOAD_BYTES  # maximum number of bytes that may be uploaded
 
     @property
     def max_entries(self) -> int:
