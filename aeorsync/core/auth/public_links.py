@@ -29,7 +29,7 @@ SECRET: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
 DEFAULT_DAYS: Final = 30
 DEFAULT_UPLOAD_BYTES: Final = 10 * 10**9
 """The default maximum number of bytes that can be uploaded through one link."""
-_FEWEST_NAMES: Final = 10_000
+_MIN_ENTRY_LIMIT: Final = 10_000
 _SPACE_FOR_A_NAME: Final = 10**6
 GONE: Final = -1
 """A creation time that no item has, so a link with this value shares nothing."""
@@ -63,7 +63,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def max_entries(self) -> int:
         """Maximum number of uploaded files and folders. Even empty ones burden every node."""
-        return max(_FEWEST_NAMES, self.space // _SPACE_FOR_A_NAME)
+        return max(_MIN_ENTRY_LIMIT, self.space // _SPACE_FOR_A_NAME)
 
     @property
     def rules(self) -> tuple[tuple[str, str], ...]:
