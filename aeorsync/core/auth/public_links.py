@@ -41,7 +41,7 @@ _LENGTH: Final = 22
 _TEXT_CONTEXT: Final = "aeorsync 2026 public link secret v1"
 _DIGEST_CONTEXT: Final = "aeorsync 2026 public link digest v1"
 _VIEW_FLAGS: Final = "-r--l---"
-_HAND_IN: Final = "c-------"
+_UPLOAD_FLAGS: Final = "c-------"
 
 
 class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,7 +69,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     def rules(self) -> tuple[tuple[str, str], ...]:
         """The rules of the key: globs and flags."""
         names = paths.to_names(TreePath(self.path))
-        rules = rules_inside(names, _HAND_IN if self.hand_in else _VIEW_FLAGS)
+        rules = rules_inside(names, _UPLOAD_FLAGS if self.hand_in else _VIEW_FLAGS)
         # An upload link may create entries in the folder, but not the folder itself.
         return tuple(rules[-1:] if self.hand_in else rules)
 
