@@ -95,7 +95,7 @@ def digest(secret: str) -> str:
     return blake3(secret.encode(), derive_key_context=_DIGEST_CONTEXT).hexdigest()
 
 
-def title_of(path: TreePath) -> str:
+def default_title(path: TreePath) -> str:
     """Return the default title of a link: the printable characters of the name."""
     seen = "".join(letter for letter in paths.name(path) if letter.isprintable())
     return seen[:MAX_TITLE].strip() or UNTITLED
