@@ -81,13 +81,13 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     record = await bridge.run(_key_of, node.accounts, token, node.wall.now_ms())
     if record is None:
         node.count_failed_login(call.request.scope)
-        raise refresh_tokens.refusal()
+        raise refresh_tokens.invalid_token_error()
     successor = refresh_tokens.successor(token, node.seal_secret)
     rotating = node.accounts.chains.rotate(token, successor, record.expires_at)
     following = await bridge.await_result(rotating)
     if following is None:
         node.count_failed_login(call.request.scope)
-        raise refresh_tokens.refusal()
+        raise refresh_tokens.invalid_token_error()
     return _token_response(call, record, following)
 
 

@@ -68,7 +68,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
     def parse(cls, text: str) -> "RefreshToken":
         """Parse a token. A malformed token raises the same error as any invalid token."""
         if not (form := _FORM.match(text)):
-            raise refusal()
+            raise invalid_token_error()
         return cls(half=form[1], chain=form[2], text=text)
 
     @property
@@ -101,7 +101,7 @@ def successor(token: RefreshToken, secret: bytes) -> RefreshToken:
     return following(token, blake3(text, derive_key_context=_NEXT_CONTEXT).digest(16))
 
 
-def refusal() -> UnauthorizedError:
+def invalid_token_error() -> UnauthorizedError:
     """Return the error shared by all invalid tokens."""
     return UnauthorizedError("Invalid refresh token; log in with the API key again")
 

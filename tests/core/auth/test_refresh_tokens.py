@@ -42,7 +42,7 @@ def test_a_token_has_the_form_of_the_wire() -> None:
     ["", "aeor_r_", "aeor_k_" + "0" * 64, "aeor_r_" + "0" * 63, "aeor_r_" + "G" * 64, "\ud800"],
 )
 def test_what_is_no_token_is_refused_as_any_bad_one(text: str) -> None:
-    with pytest.raises(UnauthorizedError, match=refresh_tokens.refusal().message):
+    with pytest.raises(UnauthorizedError, match=refresh_tokens.invalid_token_error().message):
         RefreshToken.parse(text)
 
 
