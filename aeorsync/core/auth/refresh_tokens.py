@@ -85,7 +85,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
         return f"RefreshToken({PREFIX}{self.half}…)"
 
 
-def first(key_id: UUID, secret: bytes) -> RefreshToken:
+def first_token(key_id: UUID, secret: bytes) -> RefreshToken:
     """Return the first token of a new login session; ``secret`` is 24 random bytes."""
     return RefreshToken.parse(f"{PREFIX}{key_id.hex[:16]}{secret.hex()}")
 

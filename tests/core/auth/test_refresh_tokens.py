@@ -18,7 +18,7 @@ token_status, join_records = refresh_tokens.token_status, refresh_tokens.join_re
 
 
 def token(n: int) -> RefreshToken:
-    return refresh_tokens.following(refresh_tokens.first(KEY, bytes(24)), n.to_bytes(16))
+    return refresh_tokens.following(refresh_tokens.first_token(KEY, bytes(24)), n.to_bytes(16))
 
 
 def chain_of(*numbers: int, at: int = NOW) -> LoginSession:
@@ -30,7 +30,7 @@ def chain_of(*numbers: int, at: int = NOW) -> LoginSession:
 
 
 def test_a_token_has_the_form_of_the_wire() -> None:
-    first = refresh_tokens.first(KEY, bytes(range(24)))
+    first = refresh_tokens.first_token(KEY, bytes(range(24)))
     assert first.text == "aeor_r_" + "660e8400e29b41d4" + bytes(range(24)).hex()
     assert len(first.text) == len("aeor_r_") + 64
     assert RefreshToken.parse(first.text) == first
