@@ -160,7 +160,7 @@ def token_status(chain: LoginSession, token: RefreshToken, now_ms: int) -> Token
     return TokenStatus.REUSED
 
 
-def begin(token: RefreshToken, key_id: UUID, now_ms: int, until_ms: int) -> LoginSession:
+def begin_session(token: RefreshToken, key_id: UUID, now_ms: int, until_ms: int) -> LoginSession:
     """Return a new login session with its first token; ``until_ms`` is when its key expires."""
     return LoginSession(
         key_id=key_id,
@@ -185,7 +185,7 @@ def rotate(
     """
     if (chain.previous, chain.current) == (old.digest, new.digest):
         return chain
-    fresh = begin(new, chain.key_id, now_ms, until_ms)
+    fresh = begin_session(new, chain.key_id, now_ms, until_ms)
     # Using the previous token again does not extend the time in which it is valid.
     is_again = old.digest == chain.previous
     rotated_at = chain.rotated_at if is_again else now_ms

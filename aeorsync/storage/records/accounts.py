@@ -428,7 +428,7 @@ class LoginSessions:
 
         def operation(chains: Edit[LoginSession]) -> RefreshToken:
             _make_room(chains, key_id, in_browser=in_browser)
-            session = refresh_tokens.begin(token, key_id, chains.draft.now_ms, until_ms)
+            session = refresh_tokens.begin_session(token, key_id, chains.draft.now_ms, until_ms)
             if in_browser:
                 session = msgspec.structs.replace(session, in_browser=True)
             chains.put(token.name, session)
@@ -472,7 +472,7 @@ class LoginSessions:
             now = chains.draft.now_ms
             chain = chains.get(token.name)
             if chain is not None and refresh_tokens.is_due(chain, now):
-                renewed = refresh_tokens.begin(token, chain.key_id, now, until_ms)
+                renewed = refresh_tokens.begin_session(token, chain.key_id, now, until_ms)
                 chains.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
 
         return self.records.commit(operation)

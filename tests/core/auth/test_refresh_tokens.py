@@ -23,7 +23,7 @@ def token(n: int) -> RefreshToken:
 
 def chain_of(*numbers: int, at: int = NOW) -> LoginSession:
     """The chain in which the tokens of these numbers were given, one for the other."""
-    chain = refresh_tokens.begin(token(numbers[0]), KEY, at, at + YEAR)
+    chain = refresh_tokens.begin_session(token(numbers[0]), KEY, at, at + YEAR)
     for old, new in itertools.pairwise(numbers):
         chain = refresh_tokens.rotate(chain, token(old), token(new), at, at + YEAR)
     return chain
@@ -61,7 +61,7 @@ STATUSES = {
     "any other of the chain": (chain_of(1), 9, 0, REUSED),
     "unused for nearly 30 days": (chain_of(1), 1, LIFE_MS - 1, GOOD),
     "unused for 30 days": (chain_of(1), 1, LIFE_MS, OVER),
-    "its key has ended": (refresh_tokens.begin(token(1), KEY, NOW, NOW + 5), 1, 5, OVER),
+    "its key has ended": (refresh_tokens.begin_session(token(1), KEY, NOW, NOW + 5), 1, 5, OVER),
     **{f"token {n} of a revoked chain": (REVOKED, n, 0, OVER) for n in (1, 2, 3)},
 }
 
