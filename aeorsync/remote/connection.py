@@ -17,7 +17,7 @@ from typing import Final, cast
 
 import httpx
 
-from aeorsync.core.auth.serials import print_serial
+from aeorsync.core.auth.serials import format_serial
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -113,7 +113,7 @@ class Connection:
         if at is not None:
             fields[AT_HEADER] = at
         if certificate is not None:
-            fields[CERTIFICATE_HEADER] = print_serial(certificate)
+            fields[CERTIFICATE_HEADER] = format_serial(certificate)
         self._client.headers.update(fields)
 
     def ask_for(self, fields: Mapping[str, str]) -> None:

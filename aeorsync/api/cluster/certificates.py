@@ -13,7 +13,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.authorities import authority_of
-from aeorsync.core.auth.serials import Serial, print_serial
+from aeorsync.core.auth.serials import Serial, format_serial
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.remote.authorities import PATH
 from aeorsync.runtime import bridge
@@ -108,7 +108,7 @@ def _state(node: Node, node_id: int, name: str | None) -> CertificateState:
         node_id=node_id,
         is_self=node_id == node.member.node_id,
         name=name,
-        serial=None if shown is None else print_serial(shown),
+        serial=None if shown is None else format_serial(shown),
         signed_at=None if shown is None else Serial.of(shown).signed * 1000,
         revoked_at=revocations.revoked_at(node_id),
     )

@@ -53,7 +53,7 @@ def parse_serial(text: str) -> int:
     )
 
 
-def print_serial(number: int) -> str:
+def format_serial(number: int) -> str:
     """Return a serial in hex digits, as OpenSSL prints it."""
     digits = f"{number:X}"
     return digits.zfill(len(digits) + len(digits) % 2)

@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.auth.serials import Serial, print_serial, revokes
+from aeorsync.core.auth.serials import Serial, format_serial, revokes
 from aeorsync.core.paths import SYSTEM, join, name
 from aeorsync.errors import RevokedError
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -48,9 +48,9 @@ class Revocations:
         """Revoke certificates; durable on return. Revoking one again changes nothing."""
         fresh = []
         for serial in dict.fromkeys(serials):
-            record = msgspec.json.encode({"serial": print_serial(serial)})
+            record = msgspec.json.encode({"serial": format_serial(serial)})
             state = FileState(self._repository.store_small(record), "application/json")
-            fresh.append((join(REVOCATIONS, f"{print_serial(serial)}.json"), state))
+            fresh.append((join(REVOCATIONS, f"{format_serial(serial)}.json"), state))
 
         def operation(draft: Draft) -> None:
             for path, state in fresh:

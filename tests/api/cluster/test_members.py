@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from aeorsync.core.auth.serials import Serial, parse_serial, print_serial
+from aeorsync.core.auth.serials import Serial, parse_serial, format_serial
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE
@@ -47,7 +47,7 @@ def test_who_asks_for_changes_is_written_down_first_and_a_removed_node_gets_noth
 def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
     call: Browser,
 ) -> None:
-    old, new = (print_serial(int(Serial(42, made, made))) for made in (100, 200))
+    old, new = (format_serial(int(Serial(42, made, made))) for made in (100, 200))
     assert ask(call, {CERTIFICATE_HEADER: old}).status_code == 200
     call.here.node.member.roster.revocations.add([parse_serial(old)])
     for refused in (ask(call, {CERTIFICATE_HEADER: old}), ask(call, {})):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.auth.serials import Serial, parse_serial, print_serial, revokes
+from aeorsync.core.auth.serials import Serial, parse_serial, format_serial, revokes
 from aeorsync.errors import BadRequestError
 
 NODE = 0x5F3A_0000_0000_0007
@@ -38,7 +38,7 @@ def test_a_serial_of_another_authority_covers_only_itself() -> None:
 
 @pytest.mark.parametrize("text", ["1769f7d6a", "01:76:9F:7D:6A", "0x1769F7D6A", " 01769F7D6A\n"])
 def test_a_serial_is_read_as_any_program_prints_it(text: str) -> None:
-    assert print_serial(parse_serial(text)) == "01769F7D6A"
+    assert format_serial(parse_serial(text)) == "01769F7D6A"
 
 
 @pytest.mark.parametrize("text", ["", "x", "12g4", "1" * 41, "-5", "1_0", "٣"])
