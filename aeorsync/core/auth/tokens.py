@@ -158,15 +158,15 @@ def verify(key: SigningKey, token: str, now: int) -> Claims:
     """
     # Length and form are checked first: a crafted token could make the decoding below slow.
     if len(token) > MAX_TOKEN or not _FORM.match(token):
-        raise _refusal()
+        raise _invalid_token_error()
     try:
         claims = key.open(token)
     except UNREADABLE as error:
-        raise _refusal() from error
+        raise _invalid_token_error() from error
     if claims.expires + LEEWAY <= now:
-        raise _refusal()
+        raise _invalid_token_error()
     return claims
 
 
-def _refusal() -> UnauthorizedError:
+def _invalid_token_error() -> UnauthorizedError:
     return UnauthorizedError("Invalid or expired token")
