@@ -49,7 +49,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.chunks.chunking import Chunker
-from aeorsync.core.chunks.signature import describe, follow_steps
+from aeorsync.core.chunks.signature import chunk_signature, follow_steps
 from aeorsync.core.hashing import HASH_SIZE, chunk_id, parse_hash, parse_ids
 from aeorsync.core.versions import Kind as EntryKind
 from aeorsync.errors import (
@@ -311,7 +311,7 @@ async def _parts(repository: Repository, names: Sequence[bytes]) -> AsyncIterato
 
 def _describe(repository: Repository, names: Sequence[bytes]) -> bytes:
     found = plain_chunks(repository, names)
-    return b"".join(encode_parts(name, describe(data)) for name, data in found.items())
+    return b"".join(encode_parts(name, chunk_signature(data)) for name, data in found.items())
 
 
 def plain_chunks(

@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.api import blobs
 from aeorsync.core.chunks.chunking import Chunker
-from aeorsync.core.chunks.signature import describe, write_steps
+from aeorsync.core.chunks.signature import chunk_signature, write_steps
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire import limits
@@ -266,7 +266,7 @@ def make(call: Browser, *recipes: Delta, **fields: object) -> httpx.Response:
 
 
 def recipe(new: bytes, *old: bytes) -> Delta:
-    steps = write_steps(new, [describe(one) for one in old])
+    steps = write_steps(new, [chunk_signature(one) for one in old])
     return Delta(chunk_id(new), len(new), tuple(map(chunk_id, old)), steps)
 
 
@@ -275,7 +275,7 @@ def test_an_edited_chunk_is_made_of_the_old_one_and_is_its_makers_own(
     held: Browser, *, has_rules: bool
 ) -> None:
     token = held.here.key(("/open/**", "crudl---")) if has_rules else None
-    assert parts(held, OLD, b"unknown", token=token) == {chunk_id(OLD): describe(OLD)}
+    assert parts(held, OLD, b"unknown", token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     assert make(held, recipe(NEW, OLD), token=token).json() == {"made": 1, "refused": []}
     committed(held, file("/open/new", NEW), token=token)
     assert held.read("/open/new", token=token) == NEW
@@ -283,7 +283,7 @@ def test_an_edited_chunk_is_made_of_the_old_one_and_is_its_makers_own(
 
 def test_nobody_learns_of_chunks_he_may_not_read_and_a_reader_makes_none(held: Browser) -> None:
     token = held.here.key(("/open/**", "crudl---"))
-    assert parts(held, OLD, SECRET, token=token) == {chunk_id(OLD): describe(OLD)}
+    assert parts(held, OLD, SECRET, token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     unknown = recipe(NEW, OLD)._replace(bases=(b"?" * 32,))
     tries = recipe(SECRET + b"!", SECRET), recipe(OLD + SECRET, OLD, SECRET), unknown
     told = make(held, *tries, token=token).json()

@@ -39,7 +39,7 @@ def _cutter() -> "FastCDC":
     return FastCDC(avg_size=1024, min_size=256, max_size=4096)
 
 
-def describe(plain: bytes | memoryview) -> bytes:
+def chunk_signature(plain: bytes | memoryview) -> bytes:
     """Return the signature of a chunk: the size and mark of each part."""
     return b"".join(_PART.pack(size, mark) for _, size, mark in _parts(plain))
 

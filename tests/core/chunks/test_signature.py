@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.chunks.signature import check_parts, describe, follow_steps, write_steps
+from aeorsync.core.chunks.signature import check_parts, chunk_signature, follow_steps, write_steps
 from aeorsync.errors import BadRequestError
 
 OLD = Random(1).randbytes(120_000)
-PARTS = describe(OLD)
+PARTS = chunk_signature(OLD)
 
 
 @settings(max_examples=25)
@@ -31,7 +31,7 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
 @settings(max_examples=25)
 @given(st.binary(max_size=10_000), st.lists(st.binary(max_size=3000), max_size=4))
 def test_any_bytes_are_made_of_any_others(plain: bytes, old: list[bytes]) -> None:
-    steps = write_steps(plain, [describe(one) for one in old])
+    steps = write_steps(plain, [chunk_signature(one) for one in old])
     assert follow_steps(steps, b"".join(old), len(plain)) == plain
 
 
@@ -45,7 +45,7 @@ def test_a_small_edit_takes_about_one_part() -> None:
 def test_parts_of_several_chunks_are_found_in_any_order() -> None:
     other = Random(2).randbytes(50_000)
     plain = other[-40_000:] + OLD[:40_000]
-    steps = write_steps(plain, [describe(OLD), describe(other)])
+    steps = write_steps(plain, [chunk_signature(OLD), chunk_signature(other)])
     assert len(steps) < 6000
     assert follow_steps(steps, OLD + other, len(plain)) == plain
 
@@ -53,7 +53,7 @@ def test_parts_of_several_chunks_are_found_in_any_order() -> None:
 def test_parts_take_a_hundredth_of_a_chunk_and_are_refused_if_cut_off() -> None:
     assert 0 < len(PARTS) < len(OLD) // 50
     assert len(PARTS) % 10 == 0
-    assert describe(b"") == b""
+    assert chunk_signature(b"") == b""
     with pytest.raises(BadRequestError):
         check_parts(PARTS[:-1])
 

@@ -213,7 +213,7 @@ STREAM: Final = (
 )
 
 
-STEPS: Final = signature.write_steps(SECRET, [signature.describe(SECRET)])
+STEPS: Final = signature.write_steps(SECRET, [signature.chunk_signature(SECRET)])
 
 
 def made_of_delta(data: bytes) -> bytes:
@@ -731,7 +731,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "parts of a chunk",
         recipes.parse_parts,
-        [HASH + signature.describe(SECRET * 99)],
+        [HASH + signature.chunk_signature(SECRET * 99)],
         ("wire.deltas:parse_parts", "core.chunks.signature:check_parts"),
         b"".join,
         is_canonical=True,
