@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.api import blobs
 from aeorsync.core.chunks.chunking import Chunker
-from aeorsync.core.chunks.signature import chunk_signature, write_steps
+from aeorsync.core.chunks.signature import chunk_signature, encode_delta
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire import limits
@@ -266,7 +266,7 @@ def make(call: Browser, *recipes: Delta, **fields: object) -> httpx.Response:
 
 
 def recipe(new: bytes, *old: bytes) -> Delta:
-    steps = write_steps(new, [chunk_signature(one) for one in old])
+    steps = encode_delta(new, [chunk_signature(one) for one in old])
     return Delta(chunk_id(new), len(new), tuple(map(chunk_id, old)), steps)
 
 

@@ -51,7 +51,7 @@ def check_parts(described: bytes) -> bytes:
     return described
 
 
-def write_steps(plain: bytes, described: Sequence[bytes]) -> bytes:
+def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
     """Return the delta steps that build a chunk from the concatenated old chunks.
 
     ``described`` holds the signature of each old chunk, as returned by `chunk_signature`.

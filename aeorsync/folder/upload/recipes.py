@@ -10,7 +10,7 @@ from typing import Final
 
 from aeorsync.client.calls.uploading import uncompressed_bytes
 from aeorsync.core.chunks.delta_bases import find_replaced
-from aeorsync.core.chunks.signature import write_steps
+from aeorsync.core.chunks.signature import encode_delta
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.local import REFERENCE, chunk_ids
@@ -92,7 +92,7 @@ def _write(chunks: Iterable[Chunk], bases: Bases, described: Mapping[bytes, byte
     for chunk in chunks:
         known = tuple(base for base in bases.get(chunk.id, ()) if base in described)
         if known:
-            steps = write_steps(uncompressed_bytes(chunk), [described[base] for base in known])
+            steps = encode_delta(uncompressed_bytes(chunk), [described[base] for base in known])
             if len(steps) <= len(chunk.stored) // 2:
                 recipes.append(Delta(chunk.id, chunk.size, known, steps))
     return recipes

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.chunks.signature import check_parts, chunk_signature, follow_steps, write_steps
+from aeorsync.core.chunks.signature import check_parts, chunk_signature, follow_steps, encode_delta
 from aeorsync.errors import BadRequestError
 
 OLD = Random(1).randbytes(120_000)
@@ -23,7 +23,7 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
         at = data.draw(st.integers(0, len(plain)))
         gone = data.draw(st.integers(0, 5000))
         plain = plain[:at] + data.draw(st.binary(max_size=50)) + plain[at + gone :]
-    steps = write_steps(plain, [PARTS])
+    steps = encode_delta(plain, [PARTS])
     assert follow_steps(steps, OLD, len(plain)) == plain
     assert len(steps) < 6 * 9000 + 100
 
@@ -31,21 +31,21 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
 @settings(max_examples=25)
 @given(st.binary(max_size=10_000), st.lists(st.binary(max_size=3000), max_size=4))
 def test_any_bytes_are_made_of_any_others(plain: bytes, old: list[bytes]) -> None:
-    steps = write_steps(plain, [chunk_signature(one) for one in old])
+    steps = encode_delta(plain, [chunk_signature(one) for one in old])
     assert follow_steps(steps, b"".join(old), len(plain)) == plain
 
 
 def test_a_small_edit_takes_about_one_part() -> None:
     plain = OLD[:60_000] + b"12345678" + OLD[60_008:]
-    assert len(write_steps(plain, [PARTS])) < 5000
-    assert len(write_steps(b"!" + OLD, [PARTS])) < 5000
-    assert write_steps(OLD, [PARTS]) == struct.pack(">II", 0, len(OLD))
+    assert len(encode_delta(plain, [PARTS])) < 5000
+    assert len(encode_delta(b"!" + OLD, [PARTS])) < 5000
+    assert encode_delta(OLD, [PARTS]) == struct.pack(">II", 0, len(OLD))
 
 
 def test_parts_of_several_chunks_are_found_in_any_order() -> None:
     other = Random(2).randbytes(50_000)
     plain = other[-40_000:] + OLD[:40_000]
-    steps = write_steps(plain, [chunk_signature(OLD), chunk_signature(other)])
+    steps = encode_delta(plain, [chunk_signature(OLD), chunk_signature(other)])
     assert len(steps) < 6000
     assert follow_steps(steps, OLD + other, len(plain)) == plain
 

@@ -213,7 +213,7 @@ STREAM: Final = (
 )
 
 
-STEPS: Final = signature.write_steps(SECRET, [signature.chunk_signature(SECRET)])
+STEPS: Final = signature.encode_delta(SECRET, [signature.chunk_signature(SECRET)])
 
 
 def made_of_delta(data: bytes) -> bytes:
@@ -747,7 +747,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "steps of a recipe",
         lambda data: signature.follow_steps(data, SECRET, 32),
-        [STEPS, signature.write_steps(SECRET, [])],
+        [STEPS, signature.encode_delta(SECRET, [])],
         ("core.chunks.signature:follow_steps",),
     ),
     Parser(
