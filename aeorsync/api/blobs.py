@@ -49,7 +49,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.chunks.chunking import Chunker
-from aeorsync.core.chunks.signature import chunk_signature, follow_steps
+from aeorsync.core.chunks.signature import chunk_signature, apply_delta
 from aeorsync.core.hashing import HASH_SIZE, chunk_id, parse_hash, parse_ids
 from aeorsync.core.versions import Kind as EntryKind
 from aeorsync.errors import (
@@ -374,7 +374,7 @@ def _build_chunks(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes
             continue
         try:
             old = b"".join(plain[base] for base in recipe.bases)
-            data = follow_steps(recipe.stored, old, recipe.size)
+            data = apply_delta(recipe.stored, old, recipe.size)
         except BadRequestError:
             continue
         if chunk_id(data) == recipe.id:

@@ -77,7 +77,7 @@ def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
     return b"".join(steps)
 
 
-def follow_steps(steps: bytes, old: bytes, size: int) -> bytes:
+def apply_delta(steps: bytes, old: bytes, size: int) -> bytes:
     """Return the chunk that steps make from the joined old chunks.
 
     Stops as soon as the result is longer than ``size`` bytes.

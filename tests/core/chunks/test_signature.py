@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.core.chunks.signature import check_parts, chunk_signature, follow_steps, encode_delta
+from aeorsync.core.chunks.signature import check_parts, chunk_signature, apply_delta, encode_delta
 from aeorsync.errors import BadRequestError
 
 OLD = Random(1).randbytes(120_000)
@@ -24,7 +24,7 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
         gone = data.draw(st.integers(0, 5000))
         plain = plain[:at] + data.draw(st.binary(max_size=50)) + plain[at + gone :]
     steps = encode_delta(plain, [PARTS])
-    assert follow_steps(steps, OLD, len(plain)) == plain
+    assert apply_delta(steps, OLD, len(plain)) == plain
     assert len(steps) < 6 * 9000 + 100
 
 
@@ -32,7 +32,7 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
 @given(st.binary(max_size=10_000), st.lists(st.binary(max_size=3000), max_size=4))
 def test_any_bytes_are_made_of_any_others(plain: bytes, old: list[bytes]) -> None:
     steps = encode_delta(plain, [chunk_signature(one) for one in old])
-    assert follow_steps(steps, b"".join(old), len(plain)) == plain
+    assert apply_delta(steps, b"".join(old), len(plain)) == plain
 
 
 def test_a_small_edit_takes_about_one_part() -> None:
@@ -47,7 +47,7 @@ def test_parts_of_several_chunks_are_found_in_any_order() -> None:
     plain = other[-40_000:] + OLD[:40_000]
     steps = encode_delta(plain, [chunk_signature(OLD), chunk_signature(other)])
     assert len(steps) < 6000
-    assert follow_steps(steps, OLD + other, len(plain)) == plain
+    assert apply_delta(steps, OLD + other, len(plain)) == plain
 
 
 def test_parts_take_a_hundredth_of_a_chunk_and_are_refused_if_cut_off() -> None:
@@ -75,10 +75,10 @@ def test_parts_take_a_hundredth_of_a_chunk_and_are_refused_if_cut_off() -> None:
 )
 def test_steps_that_lead_nowhere_are_refused(steps: bytes) -> None:
     with pytest.raises(BadRequestError):
-        follow_steps(steps, bytes(32), 32)
+        apply_delta(steps, bytes(32), 32)
 
 
 @given(st.binary(max_size=200), st.integers(0, 300))
 def test_any_bytes_are_an_error_or_the_size_they_claim(steps: bytes, size: int) -> None:
     with suppress(BadRequestError):
-        assert len(follow_steps(steps, OLD, size)) == size
+        assert len(apply_delta(steps, OLD, size)) == size

@@ -746,7 +746,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "steps of a recipe",
-        lambda data: signature.follow_steps(data, SECRET, 32),
+        lambda data: signature.apply_delta(data, SECRET, 32),
         [STEPS, signature.encode_delta(SECRET, [])],
         ("core.chunks.signature:follow_steps",),
     ),
