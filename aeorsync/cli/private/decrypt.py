@@ -24,7 +24,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.config.settings import Exit
 from aeorsync.core.private import layout, seals
-from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import Seal
 from aeorsync.core.private.slots import Slot
 from aeorsync.errors import UNREADABLE, AeorError, ConflictError, CorruptError, ForgedError
@@ -121,7 +121,7 @@ class _Decryptor:
             path = hidden = above + name
             try:
                 if not (
-                    is_folder and name.endswith(GOES_ON) and not above.endswith(f"{GOES_ON}/")
+                    is_folder and name.endswith(NAME_CONTINUATION) and not above.endswith(f"{NAME_CONTINUATION}/")
                 ):
                     path = self._key.show(hidden)
                     self._entry(source, name, path, is_folder=is_folder)

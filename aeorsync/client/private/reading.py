@@ -27,7 +27,7 @@ from aeorsync.client.private.store import (
 from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
-from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import bare
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
 from aeorsync.remote.connection import Connection
@@ -224,7 +224,7 @@ class PrivateReads(BaseClient):
                 if plain is not None:
                     found[plain] = one
                 has_foreign_entries |= plain is None and not one.name.startswith(".")
-                if one.is_folder and (one.path.endswith(GOES_ON) or (is_deep and plain)):
+                if one.is_folder and (one.path.endswith(NAME_CONTINUATION) or (is_deep and plain)):
                     waiting.append(one.path)
         if has_foreign_entries or not found:
             await self.store.require_key(state)

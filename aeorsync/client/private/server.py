@@ -45,7 +45,7 @@ from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
 from aeorsync.core.paths import MAX_PATH, literal
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
-from aeorsync.core.private.keys import GOES_ON, FolderKey
+from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import HOMELESS, Marked, Seal, bare
 from aeorsync.errors import (
     AeorError,
@@ -293,7 +293,7 @@ class PrivateServer:
         for one in entries:
             if (path := self.show(one.path)) is not None:
                 found.append(replace(one, path=path))
-            elif is_there and not (self._is_own(one.path) or one.path.endswith(GOES_ON)):
+            elif is_there and not (self._is_own(one.path) or one.path.endswith(NAME_CONTINUATION)):
                 self._foreign.add(one.path)
         return found
 
@@ -553,7 +553,7 @@ class PrivateServer:
         for one in deletes:
             path = self.hide(one.path)
             found.append(replace(one, path=path, base=one.base and bare(one.base)))
-            if (above := path.rpartition("/")[0]).endswith(GOES_ON):
+            if (above := path.rpartition("/")[0]).endswith(NAME_CONTINUATION):
                 found.append(CommitDelete(path=above, folder=True))
         return found
 
@@ -569,7 +569,7 @@ class PrivateServer:
                 return await self._calls.commit(request, chunks, along, consistency=consistency)
             except AeorError as error:
                 rest = [one for one in request.deletes if one.path != error.path]
-                if len(rest) == len(request.deletes) or not (error.path or "").endswith(GOES_ON):
+                if len(rest) == len(request.deletes) or not (error.path or "").endswith(NAME_CONTINUATION):
                     raise
                 # An unseen version remains under this long name.
                 request = replace(request, deletes=rest, op="")

@@ -39,7 +39,7 @@ MAX_PLAIN: Final = 63 * 4096 - 4
 """Maximum plaintext bytes in a piece that still fits in a chunk once padded and encrypted."""
 PIECE_HEAD: Final = 28
 """Bytes of a piece before its box."""
-GOES_ON: Final = "+"
+NAME_CONTINUATION: Final = "+"
 """Terminates the first part of a long name, which is stored as a directory on the node."""
 
 Use: TypeAlias = Literal["data", "seal", "gone", "label"]
@@ -148,21 +148,21 @@ class FolderKey(Chunking):
         box = self._siv.encrypt(raw + bytes(-len(raw) % 16), [above.encode()])
         text = base64.urlsafe_b64encode(box).decode().rstrip("=")
         if len(text) > MAX_NAME:
-            text = f"{text[: MAX_NAME - 1]}{GOES_ON}/{text[MAX_NAME - 1 :]}"
+            text = f"{text[: MAX_NAME - 1]}{NAME_CONTINUATION}/{text[MAX_NAME - 1 :]}"
         return f"{above}/{text}" if above else text
 
     def show(self, hidden: str) -> str:
         """Decrypt a path that `hide` encrypted, or raise `ForgedError`."""
         above, names = "", []
-        for text in hidden.replace(f"{GOES_ON}/", GOES_ON).split("/") if hidden else ():
+        for text in hidden.replace(f"{NAME_CONTINUATION}/", NAME_CONTINUATION).split("/") if hidden else ():
             try:
-                box = base64.urlsafe_b64decode(text.replace(GOES_ON, "") + "==")
+                box = base64.urlsafe_b64decode(text.replace(NAME_CONTINUATION, "") + "==")
                 names.append(self._siv.decrypt(box, [above.encode()]).rstrip(b"\0").decode())
             except (InvalidTag, ValueError) as error:
                 raise ForgedError(
                     "its name was given, or it was moved, without the key"
                 ) from error
-            part = text.replace(GOES_ON, f"{GOES_ON}/")
+            part = text.replace(NAME_CONTINUATION, f"{NAME_CONTINUATION}/")
             above = f"{above}/{part}" if above else part
         path = "/".join(names)
         # Base64 has several encodings of the same bytes, and each would be a separate entry.
