@@ -26,7 +26,7 @@ def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -
 
 def make(call: Browser) -> None:
     """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
-    put(call, ROOT, layout.SIGN, layout.SIGN_TYPE)
+    put(call, ROOT, layout.MARKER_CONTENT, layout.SIGN_TYPE)
     put(call, f"{STORE}/{layout.KDF}", b'{"format": 1, "salt": "pepper"}', "application/json")
     put(call, f"{STORE}/pepperAAA", b"pepper, sealed")
     put(call, f"{STORE}/BBB/CCC", b"sealed too")
@@ -36,7 +36,7 @@ def make(call: Browser) -> None:
 def change(call: Browser) -> None:
     """Change each kind of thing in it, and the plain file beside it."""
     later(call, 3600)
-    put(call, ROOT, layout.SIGN + b"\n", layout.SIGN_TYPE)
+    put(call, ROOT, layout.MARKER_CONTENT + b"\n", layout.SIGN_TYPE)
     put(call, f"{STORE}/pepperAAA", b"sealed later")
     put(call, f"{STORE}/DDD", b"new")
     call("DELETE", f"/files{STORE}/BBB?recursive=true").raise_for_status()
@@ -215,7 +215,7 @@ def test_webdav_reads_it_and_moves_the_folder_above_but_changes_nothing_in_it(
         reply = dav(method, path, body, **({"destination": to} if to else {}))
         assert (reply.status_code, f"{ROOT} is private" in reply.text) == (403, True), path
     assert state(call) == before
-    assert dav("GET", ROOT).content == layout.SIGN
+    assert dav("GET", ROOT).content == layout.MARKER_CONTENT
     assert dav("MOVE", "/home", destination="/house").status_code == 201
     assert dav("GET", "/house/diary.private/BBB/CCC").content == b"sealed too"
 
@@ -248,7 +248,7 @@ def test_a_zip_has_the_sign_or_the_ciphertext(call: Browser) -> None:
         reply = call("POST", "/files/download", json={"paths": [path]}).raise_for_status()
         with zipfile.ZipFile(io.BytesIO(reply.content)) as archive:
             held[path] = {archive.read(name) for name in archive.namelist()}
-    assert held[ROOT] == {layout.SIGN}
+    assert held[ROOT] == {layout.MARKER_CONTENT}
     assert held[STORE] > {b"pepper, sealed", b"sealed too"}
 
 

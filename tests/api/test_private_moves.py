@@ -24,13 +24,13 @@ def test_a_marker_file_stays_if_its_store_cannot_follow(call: Browser) -> None:
     token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert call.status("PATCH", f"/files{ROOT}", json={"to": "/taken"}) == 409
     assert call.status("PATCH", f"/files{ROOT}", json={"to": "/free"}, token=token) == 409
-    assert (call.read(ROOT), call.read(SEALED)) == (layout.SIGN, b"sealed too")
+    assert (call.read(ROOT), call.read(SEALED)) == (layout.MARKER_CONTENT, b"sealed too")
 
 
 def rename_parent(call: Browser, *markers: str, token: str | None = None) -> Response:
     """Commit what a synced folder sends after ``mv home work``."""
-    upload(call, layout.SIGN, token=token)
-    moved = [file(path.replace("/home", "/work"), layout.SIGN) for path in markers]
+    upload(call, layout.MARKER_CONTENT, token=token)
+    moved = [file(path.replace("/home", "/work"), layout.MARKER_CONTENT) for path in markers]
     deletes = [{"path": path} for path in ("/home/plain.txt", *markers)]
     folders = [{"path": "/work"}, {"path": "/work/diary.private"}]
     return commit(call, *moved, deletes=deletes, folders=folders, token=token)
@@ -40,7 +40,7 @@ def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
     call: Browser,
 ) -> None:
     make(call)
-    put(call, "/home/a/diary", layout.SIGN, layout.SIGN_TYPE)
+    put(call, "/home/a/diary", layout.MARKER_CONTENT, layout.SIGN_TYPE)
     put(call, f"/home/a/diary.private/{layout.KDF}", b"another")
     rename_parent(call, ROOT, "/home/a/diary").raise_for_status()
     assert call.read("/work/diary.private/BBB/CCC") == b"sealed too"
@@ -52,12 +52,12 @@ def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
 def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_renamed(
     call: Browser,
 ) -> None:
-    upload(call, layout.SIGN)
+    upload(call, layout.MARKER_CONTENT)
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
     for old, _, mtime in moves:
-        committed(call, file(old, layout.SIGN, content_type=layout.SIGN_TYPE, mtime_ns=mtime))
+        committed(call, file(old, layout.MARKER_CONTENT, content_type=layout.SIGN_TYPE, mtime_ns=mtime))
         put(call, f"{old}.private/{layout.KDF}", old.encode())
-    moved = (file(new, layout.SIGN, mtime_ns=mtime) for _, new, mtime in moves)
+    moved = (file(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
     committed(call, *moved, deletes=[{"path": old} for old, _, _ in moves])
     for old, new, _ in moves:
         assert call.read(f"{new}.private/{layout.KDF}") == old.encode()
@@ -65,9 +65,9 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
 
 def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser) -> None:
     make(call)
-    upload(call, layout.SIGN)
+    upload(call, layout.MARKER_CONTENT)
     deletes = [{"path": path} for path in (STORE, ROOT, "/home/plain.txt", "/home")]
-    reply = commit(call, file("/work/diary", layout.SIGN), deletes=deletes).raise_for_status()
+    reply = commit(call, file("/work/diary", layout.MARKER_CONTENT), deletes=deletes).raise_for_status()
     assert [one["path"] for one in reply.json()["deletes"]] == [one["path"] for one in deletes]
     assert listed(call) == ["/work"]
 
@@ -76,4 +76,4 @@ def test_a_commit_that_would_split_a_private_folder_changes_nothing(call: Browse
     make(call)
     token = key(call, *inside(f"{STORE}/BBB", DENY), ("**", WRITE))
     assert rename_parent(call, ROOT, token=token).status_code == 409
-    assert (call.read(ROOT), listed(call)) == (layout.SIGN, ["/home"])
+    assert (call.read(ROOT), listed(call)) == (layout.MARKER_CONTENT, ["/home"])

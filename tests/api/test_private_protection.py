@@ -55,7 +55,7 @@ def test_a_grant_opens_a_folder_made_private_later(
     token = key(call, *granted)
     assert call.read(SEALED, token=token) is None
     make(call)
-    assert call.read(ROOT, token=token) == layout.SIGN
+    assert call.read(ROOT, token=token) == layout.MARKER_CONTENT
     assert call.read(SEALED, token=token) == b"sealed too"
     assert call.status("GET", f"/files{STORE}/", token=token) == 200
     assert call.status("PUT", f"/files{STORE}/new", content=b"x", token=token) == 201

@@ -370,7 +370,7 @@ def make_private_folder(who: Person, path: str) -> None:
     root, marker = f"/files{who.remote}/{path}", {"content-type": layout.SIGN_TYPE}
     who.ask("PUT", f"{root}{layout.SUFFIX}/{FILE_NAME}", content=b"*\n")
     who.ask("PUT", f"{root}{layout.SUFFIX}/{layout.KDF}", content=b"{}")
-    who.ask("PUT", root, content=layout.SIGN, headers=marker)
+    who.ask("PUT", root, content=layout.MARKER_CONTENT, headers=marker)
 
 
 def test_the_renamed_parent_of_a_private_folder_leaves_nothing_under_its_old_name(

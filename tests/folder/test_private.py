@@ -268,7 +268,7 @@ def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
     foreign, sign = remarks(a)
     assert foreign.startswith(f"{diary.store}/plain.txt: put or moved there without the key")
     assert sign.endswith(f"aeorsync purge {diary.root}")
-    assert diary.call(lambda client: client.read(diary.root)) == layout.SIGN
+    assert diary.call(lambda client: client.read(diary.root)) == layout.MARKER_CONTENT
     assert a.names == []
 
 

@@ -1,6 +1,6 @@
 """A plain directory whose name the server has given to a private folder."""
 
-from aeorsync.core.private.layout import SIGN
+from aeorsync.core.private.layout import MARKER_CONTENT
 from tests.folder.stories import Person
 
 
@@ -8,7 +8,7 @@ def test_a_directory_that_became_private_warns_that_a_rename_uploads_it(a: Perso
     a.make("vault/old")
     a.sync()
     a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
-    a.ask("PUT", f"/files{a.remote}/vault", content=SIGN)
+    a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
     a.make("vault/new")
     for _ in range(2):
         [problem] = a.sync().problems

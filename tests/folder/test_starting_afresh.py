@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.private.layout import SIGN
+from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
@@ -294,7 +294,7 @@ def test_no_purge_notice_for_files_that_a_private_folder_keeps_from_being_upload
     share(a, b, "keep", "vault/secret")
     a.ask("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
     a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
-    a.ask("PUT", f"/files{a.remote}/vault", content=SIGN)
+    a.ask("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
     forget(b)
     outcome = b.sync()
     assert (outcome.uploaded, told(outcome.problems)) == (0, [("vault", ProblemReason.CLASH)])

@@ -25,7 +25,7 @@ from aeorsync.core import own_files
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.own_files import OwnFileKind
 from aeorsync.core.paths import TreePath, ancestors, literal
-from aeorsync.core.private.layout import KDF, SIGN, SUFFIX
+from aeorsync.core.private.layout import KDF, MARKER_CONTENT, SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.context import PassContext
@@ -69,7 +69,7 @@ _UNMOUNTED_MESSAGE: Final = (
     "was on a separate disk that is not mounted now. Nothing is read, written or deleted "
     "there. To sync it as a plain folder from now on: {}, then sync again; nothing is lost"
 )
-_MARKER_HASH: Final = content_hash(SIGN)
+_MARKER_HASH: Final = content_hash(MARKER_CONTENT)
 _NOW_PRIVATE: Final = (
     "the server has a private folder of this name, so nothing in this directory is uploaded. Move"
     " it out of the synced folder, then copy its files into the private folder. Do not just rename"

@@ -46,7 +46,7 @@ _USUAL_SIZE: Final = 4096
 _COMPOUND_FILE: Final = b"\xd0\xcf\x11\xe0"
 """The first bytes of a ``Thumbs.db`` that Windows wrote."""
 _EXPLORER_SECTIONS: Final = (b"[.shellclassinfo", b"[viewstate]", b"[localizedfilenames]")
-_MARKER_HASH: Final = content_hash(layout.SIGN)
+_MARKER_HASH: Final = content_hash(layout.MARKER_CONTENT)
 
 
 def in_moved_stores(local_changes: Mapping[str, LocalChange], pending: Iterable[str]) -> set[str]:

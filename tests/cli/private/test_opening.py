@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cli.files import target_folder
 from aeorsync.config.settings import Exit
-from aeorsync.core.private.layout import SIGN
+from aeorsync.core.private.layout import MARKER_CONTENT
 from tests.client.private.conftest import chunks_of, contents, hidden, plant
 from tests.nodes.conftest import told
 from tests.support.relay import Relay
@@ -107,7 +107,7 @@ def test_a_file_that_is_put_to_the_root_goes_into_the_folder(run, client, root, 
     (here / "diary").write_text("text")
     assert (b"sign" in run("put", "diary", root).stderr) == (harm != "none")
     run("put", "diary", root.removesuffix("diary"), code=1)
-    assert (client.read(root), contents(diary)) == (SIGN, {"diary": b"text"})
+    assert (client.read(root), contents(diary)) == (MARKER_CONTENT, {"diary": b"text"})
 
 
 def test_marker_and_store_are_moved_and_deleted_together_without_a_passphrase(
@@ -135,7 +135,7 @@ def test_purging_the_root_removes_only_the_history_of_the_marker(run, client, ro
     client.snapshot("before-the-purge")
     assert b"the history of the marker file" in run("purge", root, "-y").stdout
     assert version not in {one.id for one in client.history(root).versions}
-    assert (client.read(root), contents(diary)) == (SIGN, {"a": b"a"})
+    assert (client.read(root), contents(diary)) == (MARKER_CONTENT, {"a": b"a"})
 
 
 def test_a_forged_file_is_named_and_the_rest_goes_on(run, client, root, diary, here):
@@ -207,7 +207,7 @@ def test_a_folder_with_conflicts_is_not_deleted(run, client, root, diary):
     for text in (b"1", b"2"):
         diary.put(f"{root}/a", text, base="")
     assert b"conflicts list" in run("rm", "-ry", root, code=1).stderr
-    assert (client.read(root), len(diary.conflict(f"{root}/a").versions)) == (SIGN, 2)
+    assert (client.read(root), len(diary.conflict(f"{root}/a").versions)) == (MARKER_CONTENT, 2)
     diary.resolve(f"{root}/a")
     run("rm", "-ry", root)
 
@@ -236,7 +236,7 @@ def test_a_key_that_may_not_see_all_of_it_renews_deletes_and_moves_none(run, cli
     hides_nothing = told(run("keys", "create", "all", "--write", "/", "--json"))["key"]
     for step in done.stderr.decode().partition("in the folder: ")[2].split("&&"):
         run(*step.split()[1:], AEORSYNC_KEY=hides_nothing)
-    assert (client.read(f"{root}2"), run("cat", f"{root}2/sub/a").stdout) == (SIGN, b"a")
+    assert (client.read(f"{root}2"), run("cat", f"{root}2/sub/a").stdout) == (MARKER_CONTENT, b"a")
 
 
 @pytest.mark.parametrize("command", ["cp", "mv"])
@@ -244,7 +244,7 @@ def test_a_file_cannot_overwrite_the_marker(run, client, root, command):
     above = root.removesuffix("/diary")
     client.put(f"{above}/other/diary", b"plain")
     run(command, "--replace", f"{above}/other/diary", above, code=Exit.FAILED)
-    assert (client.read(root), client.read(f"{above}/other/diary")) == (SIGN, b"plain")
+    assert (client.read(root), client.read(f"{above}/other/diary")) == (MARKER_CONTENT, b"plain")
 
 
 @pytest.mark.parametrize("is_home", [False, True])
