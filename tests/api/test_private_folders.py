@@ -26,7 +26,7 @@ def put(call: Browser, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -
 
 def make(call: Browser) -> None:
     """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
-    put(call, ROOT, layout.MARKER_CONTENT, layout.SIGN_TYPE)
+    put(call, ROOT, layout.MARKER_CONTENT, layout.MARKER_TYPE)
     put(call, f"{STORE}/{layout.KDF}", b'{"format": 1, "salt": "pepper"}', "application/json")
     put(call, f"{STORE}/pepperAAA", b"pepper, sealed")
     put(call, f"{STORE}/BBB/CCC", b"sealed too")
@@ -36,7 +36,7 @@ def make(call: Browser) -> None:
 def change(call: Browser) -> None:
     """Change each kind of thing in it, and the plain file beside it."""
     later(call, 3600)
-    put(call, ROOT, layout.MARKER_CONTENT + b"\n", layout.SIGN_TYPE)
+    put(call, ROOT, layout.MARKER_CONTENT + b"\n", layout.MARKER_TYPE)
     put(call, f"{STORE}/pepperAAA", b"sealed later")
     put(call, f"{STORE}/DDD", b"new")
     call("DELETE", f"/files{STORE}/BBB?recursive=true").raise_for_status()

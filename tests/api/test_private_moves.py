@@ -40,12 +40,12 @@ def test_each_store_follows_its_marker_file_when_a_client_renames_the_parent(
     call: Browser,
 ) -> None:
     make(call)
-    put(call, "/home/a/diary", layout.MARKER_CONTENT, layout.SIGN_TYPE)
+    put(call, "/home/a/diary", layout.MARKER_CONTENT, layout.MARKER_TYPE)
     put(call, f"/home/a/diary.private/{layout.KDF}", b"another")
     rename_parent(call, ROOT, "/home/a/diary").raise_for_status()
     assert call.read("/work/diary.private/BBB/CCC") == b"sealed too"
     assert call.read(f"/work/a/diary.private/{layout.KDF}") == b"another"
-    assert call("GET", "/files/work/diary").headers["content-type"] == layout.SIGN_TYPE
+    assert call("GET", "/files/work/diary").headers["content-type"] == layout.MARKER_TYPE
     assert listed(call, "/home", depth=-1) == []
 
 
@@ -55,7 +55,7 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
     upload(call, layout.MARKER_CONTENT)
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
     for old, _, mtime in moves:
-        committed(call, file(old, layout.MARKER_CONTENT, content_type=layout.SIGN_TYPE, mtime_ns=mtime))
+        committed(call, file(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime))
         put(call, f"{old}.private/{layout.KDF}", old.encode())
     moved = (file(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
     committed(call, *moved, deletes=[{"path": old} for old, _, _ in moves])

@@ -367,7 +367,7 @@ def test_the_server_keeps_resource_forks_and_files_that_only_begin_like_them(
 
 
 def make_private_folder(who: Person, path: str) -> None:
-    root, marker = f"/files{who.remote}/{path}", {"content-type": layout.SIGN_TYPE}
+    root, marker = f"/files{who.remote}/{path}", {"content-type": layout.MARKER_TYPE}
     who.ask("PUT", f"{root}{layout.SUFFIX}/{FILE_NAME}", content=b"*\n")
     who.ask("PUT", f"{root}{layout.SUFFIX}/{layout.KDF}", content=b"{}")
     who.ask("PUT", root, content=layout.MARKER_CONTENT, headers=marker)

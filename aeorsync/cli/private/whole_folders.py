@@ -17,7 +17,7 @@ from aeorsync.client.private.roots import PrivateRootFinder, has_rules, roots_in
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
-from aeorsync.core.private.layout import KDF, MARKER_CONTENT, SIGN_TYPE, SUFFIX
+from aeorsync.core.private.layout import KDF, MARKER_CONTENT, MARKER_TYPE, SUFFIX
 from aeorsync.core.undeleting import PAUSE_MS
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
@@ -168,4 +168,4 @@ async def _require_room(client: BaseClient, goal: str) -> None:
 async def put_marker(client: BaseClient, root: str) -> None:
     """Write the marker file of a private folder, unless another client already has."""
     with suppress(PreconditionError):
-        await client.put(root, MARKER_CONTENT, content_type=SIGN_TYPE, on_conflict="refuse")
+        await client.put(root, MARKER_CONTENT, content_type=MARKER_TYPE, on_conflict="refuse")

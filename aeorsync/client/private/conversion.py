@@ -161,7 +161,7 @@ class Conversion:
         """Write the marker file; return False if something unencrypted has taken its path."""
         with suppress(PreconditionError, ConflictError):
             await self._node.put(
-                self._root, layout.MARKER_CONTENT, content_type=layout.SIGN_TYPE, on_conflict="refuse"
+                self._root, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, on_conflict="refuse"
             )
         return await PrivateRootFinder(self._node).is_marker(self._root)
 

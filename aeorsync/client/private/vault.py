@@ -84,7 +84,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     key, recovery = FolderKey(randomness.token_bytes(KEY_SIZE)), generate_passphrase()
     kdf = Kdf(FORMAT, key.id, randomness.token_bytes(SALT_SIZE))
     files = {
-        root: (layout.MARKER_CONTENT, layout.SIGN_TYPE),
+        root: (layout.MARKER_CONTENT, layout.MARKER_TYPE),
         f"{store_of(root)}/{layout.IGNORE_FILE}": _IGNORE_ALL,
         f"{store_of(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
         **await _slot_file(root, key, kdf, passphrase, FIRST),
@@ -257,7 +257,7 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
         return ""
     base = "" if over is None else over.etag or ""
     with suppress(PreconditionError):  # another device wrote it first
-        await _write(calls, {root: (layout.MARKER_CONTENT, layout.SIGN_TYPE)}, base=base)
+        await _write(calls, {root: (layout.MARKER_CONTENT, layout.MARKER_TYPE)}, base=base)
     if over is None:
         return f"the sign {root} was deleted, and is back"
     return (

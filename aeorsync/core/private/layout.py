@@ -17,11 +17,11 @@ KDF: Final = f"{KEYS}/kdf.json"
 GONE: Final = f"{RECORDS}/gone"
 
 MARKER_CONTENT: Final = b"This is a private folder. Open it with: aeorsync sync FOLDER URL --private\n"
-SIGN_TYPE: Final = "application/vnd.aeorsync.private"
+MARKER_TYPE: Final = "application/vnd.aeorsync.private"
 SEALED_TYPE: Final = "application/vnd.aeorsync.sealed"
 """Media type of everything that is encrypted."""
 
 
 def is_sign(media_type: str | None) -> bool:
     """Whether a file of this media type is the marker file of a private folder."""
-    return (media_type or "").partition(";")[0] == SIGN_TYPE
+    return (media_type or "").partition(";")[0] == MARKER_TYPE

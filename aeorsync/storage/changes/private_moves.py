@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.core import modes
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, ancestors, from_key
-from aeorsync.core.private.layout import IGNORE_FILE, KDF, SIGN_TYPE, is_sign
+from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_sign
 from aeorsync.core.protection import store_of
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import batch, operations
@@ -131,7 +131,7 @@ def _as_marker(put: Put) -> Put:
     """Give a file the media type of a marker file; a synced folder does not send media types."""
     if not isinstance(put.state, FileState):
         return put
-    content_type = modes.close(SIGN_TYPE, modes.closed(put.state.content_type))
+    content_type = modes.close(MARKER_TYPE, modes.closed(put.state.content_type))
     state = msgspec.structs.replace(put.state, content_type=content_type)
     return msgspec.structs.replace(put, state=state)
 
