@@ -40,7 +40,7 @@ from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
-from aeorsync.core.private.layout import is_sign
+from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import (
     ConflictError,
@@ -137,7 +137,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     def operation(draft: Draft) -> Version:
         require_new(draft, path, call.caller.access)
         version = operations.restore(draft, path, call.caller.access)
-        if not (is_sign(version.media_type) and private_root(draft.view, path) == path):
+        if not (is_marker_type(version.media_type) and private_root(draft.view, path) == path):
             refuse_restore(draft.view, path)  # a marker file may follow its store
         if version.content != held:
             # A peer sent another deletion in the meantime, whose data may not be on this node.

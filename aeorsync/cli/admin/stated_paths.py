@@ -16,7 +16,7 @@ from aeorsync.cli.output.text import say
 from aeorsync.config.settings import Target
 from aeorsync.core.globs import fixed_part
 from aeorsync.core.paths import ROOT, TreePath, fold, join, parse, to_names
-from aeorsync.core.private.layout import is_sign
+from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.protection import composed
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
@@ -68,5 +68,5 @@ async def _find(client: "BaseClient", path: TreePath) -> _Match:
             entry = min(alike, key=lambda one: composed(one.name) != composed(name))
         found = TreePath(entry.path)
         if depth < len(names) and not entry.is_folder:
-            return _Match(private_root=found if is_sign(entry.content_type) else None)
+            return _Match(private_root=found if is_marker_type(entry.content_type) else None)
     return _Match(found)

@@ -63,7 +63,7 @@ class PrivateRootFinder:
     async def is_marker(self, path: str) -> bool:
         """Return whether a path in an unencrypted folder is a private folder's marker file."""
         entry = await self._entry(path)
-        return entry is not None and layout.is_sign(entry.content_type)
+        return entry is not None and layout.is_marker_type(entry.content_type)
 
     async def is_folder(self, path: str) -> bool:
         """Return whether a path is an unencrypted folder."""

@@ -253,7 +253,7 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
         with suppress(PreconditionError, DeniedError, NotFoundError):
             await _write(calls, {ignore_file: _IGNORE_ALL})
     over = next((one for one in entries if one.path == root), None)
-    if isinstance(over, FileAdded) and layout.is_sign(over.content_type):
+    if isinstance(over, FileAdded) and layout.is_marker_type(over.content_type):
         return ""
     base = "" if over is None else over.etag or ""
     with suppress(PreconditionError):  # another device wrote it first

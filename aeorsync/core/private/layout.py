@@ -22,6 +22,6 @@ SEALED_TYPE: Final = "application/vnd.aeorsync.sealed"
 """Media type of everything that is encrypted."""
 
 
-def is_sign(media_type: str | None) -> bool:
+def is_marker_type(media_type: str | None) -> bool:
     """Whether a file of this media type is the marker file of a private folder."""
     return (media_type or "").partition(";")[0] == MARKER_TYPE

@@ -19,7 +19,7 @@ from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.core.paths import literal
-from aeorsync.core.private.layout import is_sign
+from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.reconcile import State
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.errors import BadRequestError
@@ -254,7 +254,7 @@ def read_page(page: sync.DiffReply, scope: RemoteScope) -> dict[str, RemoteState
             found[path] = RemoteState(Kind.DIRECTORY, closed=parse_closed(folder.mode))
     for file in (*changes.files_added, *changes.files_modified):
         path = scope.relative(file.path)
-        if path == "" and is_sign(file.content_type):
+        if path == "" and is_marker_type(file.content_type):
             raise BadRequestError(f"{file.path} is a private folder now: sync it with --private")
         if path is not None:
             found[path] = _file(file)

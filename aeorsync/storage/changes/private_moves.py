@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.core import modes
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, ancestors, from_key
-from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_sign
+from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_marker_type
 from aeorsync.core.protection import store_of
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import batch, operations
@@ -88,7 +88,7 @@ def _find_moved_markers(draft: Draft, changes: Batch) -> dict[TreePath, TreePath
         one.path: sight.winner
         for one in changes.deletes
         if (sight := draft.live(one.path)) is not None
-        and is_sign(sight.winner.media_type)
+        and is_marker_type(sight.winner.media_type)
         and _has_keys(draft, one.path)
     }
     if not markers:
@@ -138,7 +138,7 @@ def _as_marker(put: Put) -> Put:
 
 def _is_marker(draft: Draft, path: TreePath) -> bool:
     sight = draft.live(path)
-    return sight is not None and is_sign(sight.winner.media_type)
+    return sight is not None and is_marker_type(sight.winner.media_type)
 
 
 def _has_keys(draft: Draft, root: TreePath) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from functools import cache, partial
 
 from aeorsync.core.paths import TreePath, ancestors, name, to_key
-from aeorsync.core.private.layout import KDF, SUFFIX, is_sign
+from aeorsync.core.private.layout import KDF, SUFFIX, is_marker_type
 from aeorsync.core.protection import split_store_path, store_of
 from aeorsync.core.versions import Version
 from aeorsync.errors import ConflictError
@@ -33,7 +33,7 @@ def has_store(view: View, root: TreePath) -> bool:
 
 def is_private_part(view: View, path: TreePath, version: Version | None) -> bool:
     """Whether an entry is the marker file of a private folder, its store, or in the store."""
-    if version is not None and is_sign(version.media_type):
+    if version is not None and is_marker_type(version.media_type):
         return True
     in_store = split_store_path(path)
     return in_store is not None and has_store(view, in_store[0])
