@@ -46,7 +46,7 @@ from aeorsync.core.paths import MAX_PATH, literal
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
-from aeorsync.core.private.seals import HOMELESS, Marked, Seal, bare
+from aeorsync.core.private.seals import STATELESS_WRITER, Marked, Seal, bare
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -115,7 +115,7 @@ class PrivateServer:
         root: str,
         key: FolderKey,
         *,
-        writer: int = HOMELESS,
+        writer: int = STATELESS_WRITER,
         part: str | None = None,
         clock: WallClock | None = None,
     ) -> None:

@@ -26,7 +26,7 @@ History: TypeAlias = dict[int, int]
 """Maps a writer id to an edit number."""
 Deletions: TypeAlias = dict[bytes, History]
 """What was deleted, by `FolderKey.path_id`."""
-HOMELESS: Final = 0
+STATELESS_WRITER: Final = 0
 """The writer id shared by commands and programs that keep no state between runs."""
 BEGINNERS: Final = 1024
 """The highest writer id for versions without a parent, which use a random id from 1 up.
