@@ -11,7 +11,7 @@ from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.paths import literal
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import BEGINNERS
+from aeorsync.core.private.seals import MAX_INITIAL_WRITER
 from aeorsync.core.private.slots import Kdf
 from aeorsync.folder.ledger.private_key import PrivateKey, state_code
 from aeorsync.folder.model.events import Outcome, ProblemReason
@@ -51,7 +51,7 @@ class Diary:
     def home(self, node: NodeProcess | None = None, clock: SystemClock | None = None) -> Synced:
         """One more home."""
         self.homes += 1
-        writer = BEGINNERS + self.homes
+        writer = MAX_INITIAL_WRITER + self.homes
         home = Synced(self.base / f"home{self.homes}", node or self.node, self.root, OPTIONS)
         home.private = lambda client: PrivateServer(
             client, self.root, self.key, writer=writer, clock=clock

@@ -518,7 +518,7 @@ class PrivateServer:
         base = Marked.parse(one.base or "")
         history = base.history
         if is_edit:
-            writer = self._writer if history else 1 + randomness.below(seals.BEGINNERS)
+            writer = self._writer if history else 1 + randomness.below(seals.MAX_INITIAL_WRITER)
             # The edit must differ from all deleted edits, even if a clock was set back.
             deleted = self.notes.deleted(f"{self.root}/{inner}").get(writer, 0)
             history = seals.edited(history, writer, max(self._next_edit(), deleted + 1))

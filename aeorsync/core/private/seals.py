@@ -28,7 +28,7 @@ Deletions: TypeAlias = dict[bytes, History]
 """What was deleted, by `FolderKey.path_id`."""
 STATELESS_WRITER: Final = 0
 """The writer id shared by commands and programs that keep no state between runs."""
-BEGINNERS: Final = 1024
+MAX_INITIAL_WRITER: Final = 1024
 """The highest writer id for versions without a parent, which use a random id from 1 up.
 
 Otherwise a writer's edit of one side of a conflict would cover the other side, if the same writer
