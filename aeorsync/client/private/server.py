@@ -447,7 +447,7 @@ class PrivateServer:
         made = await bridge.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]
         )
-        headers = [as_chunk(seals.close_seal(self.key, one.seal)) for one in made]
+        headers = [as_chunk(seals.encrypt_seal(self.key, one.seal)) for one in made]
         files = [
             CommitFile(
                 path=self.hide(one.path),

@@ -64,7 +64,7 @@ def pieces_hash(ids: Iterable[bytes]) -> bytes:
     return content_hash(b"".join(ids))
 
 
-def close_seal(key: FolderKey, seal: Seal) -> bytes:
+def encrypt_seal(key: FolderKey, seal: Seal) -> bytes:
     """Encrypt a seal into the first piece of a file."""
     return key.encrypt("seal", _encode(seal))
 

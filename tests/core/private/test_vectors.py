@@ -40,9 +40,9 @@ def vectors():
         "file": {
             "path": file.path,
             "plain": plain.hex(),
-            "stored": (seals.close_seal(key, file) + data).hex(),
+            "stored": (seals.encrypt_seal(key, file) + data).hex(),
         },
-        "symlink": {"path": "now", "target": "2026", "stored": seals.close_seal(key, link).hex()},
+        "symlink": {"path": "now", "target": "2026", "stored": seals.encrypt_seal(key, link).hex()},
         "note": {"path": "old.txt", "history": list(map(list, edits)), "stored": note.hex()},
         "cuts_of_a_million_bytes_of_blake3_of_cuts": [*cuts, len(chunker.finish())],
     }
