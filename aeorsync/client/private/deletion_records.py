@@ -113,7 +113,7 @@ class DeletionRecords:
         joins = self._small if deletions and len(self._small) >= _COMPACT_THRESHOLD else {}
         for _, more in joins.values():
             seals.add_deletions(deletions, more)
-        chunks = list(map(vault.as_chunk, seals.close_notes(self._key, deletions)))
+        chunks = list(map(vault.as_chunk, seals.encrypt_deletions(self._key, deletions)))
         files = [
             CommitFile(
                 path=f"{self._folder}/{chunk.id.hex()[:32]}",

@@ -111,7 +111,7 @@ def covers(history: Mapping[int, int], other: Mapping[int, int]) -> bool:
 # Deletion records
 
 
-def close_notes(key: FolderKey, deletions: Deletions) -> Iterator[bytes]:
+def encrypt_deletions(key: FolderKey, deletions: Deletions) -> Iterator[bytes]:
     """Encrypt deletions into records of one piece each."""
     rows = [(name, sorted(history.items())) for name, history in sorted(deletions.items())]
     waiting = [rows] if rows else []

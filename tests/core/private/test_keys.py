@@ -106,7 +106,7 @@ def test_a_node_cannot_choose_the_history_in_a_mark_by_its_ids(text, history):
 
 def test_many_deletions_are_shared_out_over_notes():
     gone = {KEY.path_id(str(n)): {7: 1_800_000_000_000 + n} for n in range(20_000)}
-    notes = list(seals.close_notes(KEY, gone))
+    notes = list(seals.encrypt_deletions(KEY, gone))
     assert len(notes) > 1
     assert {
         name: one for note in notes for name, one in seals.open_note(KEY, note).items()

@@ -26,7 +26,7 @@ def vectors():
         "file", "2026/may.txt", edits, len(plain), content_hash(plain), ids, when, 0o600, ""
     )
     link = seals.Seal("symlink", "now", edits, 0, b"", seals.pieces_hash([]), when, 0, "2026")
-    (note,) = seals.close_notes(key, {key.path_id("old.txt"): history})
+    (note,) = seals.encrypt_deletions(key, {key.path_id("old.txt"): history})
     chunker = Chunker(key)
     cuts = [len(part) for part in chunker.feed(blake3(b"cuts").digest(1_000_000))]
     return {
