@@ -99,7 +99,7 @@ class DeletionRecords:
 
     def _add_record(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # a forged record authenticates nothing, so ignore it
-            deletions = seals.open_note(self._key, piece)
+            deletions = seals.decrypt_deletions(self._key, piece)
             seals.add_deletions(self._known, deletions)
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions

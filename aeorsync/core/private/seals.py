@@ -123,7 +123,7 @@ def encrypt_deletions(key: FolderKey, deletions: Deletions) -> Iterator[bytes]:
             waiting += some[: len(some) // 2], some[len(some) // 2 :]
 
 
-def open_note(key: FolderKey, piece: bytes) -> Deletions:
+def decrypt_deletions(key: FolderKey, piece: bytes) -> Deletions:
     """Decrypt the deletions in a record, or raise `ForgedError`."""
     shape = list[tuple[bytes, list[tuple[int, int]]]]
     try:

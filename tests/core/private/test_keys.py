@@ -109,5 +109,5 @@ def test_many_deletions_are_shared_out_over_notes():
     notes = list(seals.encrypt_deletions(KEY, gone))
     assert len(notes) > 1
     assert {
-        name: one for note in notes for name, one in seals.open_note(KEY, note).items()
+        name: one for note in notes for name, one in seals.decrypt_deletions(KEY, note).items()
     } == gone

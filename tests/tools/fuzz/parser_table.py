@@ -1677,7 +1677,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "note that a member wrote",
-        lambda data: private_seals.open_note(FOLDER_KEY, FOLDER_KEY.encrypt("gone", data)),
+        lambda data: private_seals.decrypt_deletions(FOLDER_KEY, FOLDER_KEY.encrypt("gone", data)),
         [PACK([(bytes(16), [(1, 2)])])],
         ("core.private.seals:open_note",),
     ),
