@@ -320,7 +320,7 @@ class PrivateServer:
         both: dict[str, Any] = {
             "path": file.path,
             "hash": file.hash,
-            "etag": str(Marked(file.etag or "", seals.joined(histories), seal.mode)),
+            "etag": str(Marked(file.etag or "", seals.merge_histories(histories), seal.mode)),
             "base": opened.mark(file.base) if file.base else None,
             "version": opened.mark(file.version),
             "mtime": seal.mtime_ns // NS_PER_MS,
@@ -600,7 +600,7 @@ class PrivateServer:
         _, (visible, *losers) = await self._versions(path)
         loser = pick_version(path, losers, version)
         base = Marked.parse(visible.etag)
-        history = seals.joined((base.history, Marked.parse(loser.version).history))
+        history = seals.merge_histories((base.history, Marked.parse(loser.version).history))
         await self.commit(rewrite_commit(path, visible, str(base._replace(history=history))))
         where = url_path("/sync/conflicts", self.hide(path))
         await self._calls.call("POST", where, {"give_up": bare(version)})

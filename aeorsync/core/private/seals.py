@@ -89,7 +89,7 @@ def open_seal(key: FolderKey, piece: bytes, path: str, ids: Sequence[bytes] | No
 # Histories
 
 
-def joined(histories: Iterable[Mapping[int, int]]) -> History:
+def merge_histories(histories: Iterable[Mapping[int, int]]) -> History:
     """Return the history of a version that derives from all the given histories."""
     found: History = {}
     for history in histories:
@@ -136,7 +136,7 @@ def decrypt_deletions(key: FolderKey, piece: bytes) -> Deletions:
 def add_deletions(known: Deletions, more: Deletions) -> None:
     """Add deletions to those that are known."""
     for name, history in more.items():
-        known[name] = joined((known[name], history)) if name in known else history
+        known[name] = merge_histories((known[name], history)) if name in known else history
 
 
 # Marks

@@ -23,7 +23,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
-from aeorsync.core.private.seals import History, Marked, bare, covers, joined
+from aeorsync.core.private.seals import History, Marked, bare, covers, merge_histories
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -128,14 +128,14 @@ def _find_forged(
             continue
         synced = None if is_new else ledger.synced_state(path)
         held = [synced.version if synced else "", *copies.get(path, ())]
-        local_history = joined(Marked.parse(version).history for version in held)
-        there = joined(mark.history for mark in marks)
+        local_history = merge_histories(Marked.parse(version).history for version in held)
+        there = merge_histories(mark.history for mark in marks)
         gone = deleted.get(path, {})
-        if not covers(joined((there, gone)), local_history):
+        if not covers(merge_histories((there, gone)), local_history):
             forged[path] = _OLDER if there else _DROPPED
         elif there and not covers(local_history, there) and not any(one.deleted for one in losers):
             if has_tombstones and (tombstone := tombstones.get(path)):
-                gone = joined((gone, Marked.parse(tombstone.version).history))
+                gone = merge_histories((gone, Marked.parse(tombstone.version).history))
             if covers(gone, there):
                 forged[path] = REPLAYED
     return forged
@@ -163,7 +163,7 @@ async def _recheck_with_server(
             beside = (Marked.parse(one.version).history for one in entry.losers)
             held = Marked.parse(synced.version if synced else "").history
             if is_folder(remote_states[path]) and covers(
-                joined((*beside, deleted.get(path, {}))), held
+                merge_histories((*beside, deleted.get(path, {}))), held
             ):
                 del forged[path]
         elif forged[path] == NO_SEAL:
@@ -207,7 +207,7 @@ def _apply_releases(
         for path in released:
             synced, state = ledger.synced_state(path), remote_states[path]
             marks = [*_marks(state), Marked.parse(synced.version if synced else "")]
-            history = joined(mark.history for mark in marks)
+            history = merge_histories(mark.history for mark in marks)
             for at, copy in ledger.copies_of(path).items():
                 if not covers(history, Marked.parse(copy.version).history):
                     ledger.drop_copy(at)  # it is a file like any other from now on
