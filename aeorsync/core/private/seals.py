@@ -98,7 +98,7 @@ def merge_histories(histories: Iterable[Mapping[int, int]]) -> History:
     return found
 
 
-def edited(history: Mapping[int, int], writer: int, now_ms: int) -> History:
+def with_edit(history: Mapping[int, int], writer: int, now_ms: int) -> History:
     """Return a history with one more edit. Using the clock spares writers a counter."""
     return {**history, writer: max(now_ms, history.get(writer, 0) + 1)}
 

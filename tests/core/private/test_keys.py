@@ -91,7 +91,7 @@ def test_a_slot_is_opened_only_by_the_passphrase_that_its_check_names():
 @settings(max_examples=25)
 @given(HISTORIES, st.integers(0, 2**63 - 1), st.integers(0, 2**62))
 def test_an_edit_is_later_than_what_it_was_made_from_whatever_the_clock_says(history, writer, now):
-    later = seals.edited(history, writer, now)
+    later = seals.with_edit(history, writer, now)
     assert seals.covers(later, history)
     assert not seals.covers(history, later)
 
