@@ -59,13 +59,13 @@ class PastFolder:
     ) -> None:
         """Turn the contents of the folder, as they were listed, into those of then."""
         await self.ask(client)  # the listing has what was written since the first time
-        bare: Callable[[str], str] = str
+        strip_mark: Callable[[str], str] = str
         if as_private(client):
-            from aeorsync.core.private.seals import bare  # noqa: PLC0415  # loads the ciphers
+            from aeorsync.core.private.seals import strip_mark  # noqa: PLC0415  # loads the ciphers
         for listed, state in found.items():
             if state.version:
                 path = scope.absolute(listed)
-                self.places[path] = path, bare(state.version)
+                self.places[path] = path, strip_mark(state.version)
         for path in self.unknown:
             if found.pop(scope.relative(path) or "", None) is not None:
                 report.problems.append(

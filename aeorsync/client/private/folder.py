@@ -16,7 +16,7 @@ from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_conc
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import copy_name, numbered
-from aeorsync.core.private.seals import bare
+from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitDelete
 from aeorsync.wire.timeline import Timeline
@@ -167,7 +167,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         self, path: str, etag: str | None, consistency: Consistency | None
     ) -> Conflict:
         conflict = await self.conflict(path, consistency=consistency)
-        if etag is not None and bare(etag) != conflict.etag:
+        if etag is not None and strip_mark(etag) != conflict.etag:
             raise PreconditionError(f"{conflict.path} has changed; nothing was done")
         await self._server.notes.read()
         listed = (await self._server.look_up([conflict.path])).get(conflict.path)
@@ -197,7 +197,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             raise ConflictError(
                 f"{own} is a file and a folder. Keep both, then delete one; nothing was changed"
             )
-        if bare(current.etag) != conflict.etag:
+        if strip_mark(current.etag) != conflict.etag:
             raise PreconditionError(f"{own} was changed just now; try again")
         others = [one for one in versions if one is not chosen_version and not one.deleted]
         copies = {} if name is None else await self._choose_copy_paths(own, name, others)
@@ -209,7 +209,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
                 await self._rewrite_change(own, chosen_version, own, current.etag or "")
             )
         [reply] = await self.apply([changes], consistency=consistency)
-        ids = {one.path: bare(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
+        ids = {one.path: strip_mark(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
         saved = [BesideCopy(one, ids[one]) for one in copies]
         return Resolved(own, ids.get(own, ""), _as_retained(others), saved)
 

@@ -28,7 +28,7 @@ from aeorsync.core import paths
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
-from aeorsync.core.private.seals import bare
+from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
 from aeorsync.remote.connection import Connection
 from aeorsync.wire.limits import MAX_LINK_HOPS
@@ -254,7 +254,7 @@ class PrivateReads(BaseClient):
 
 def require_match(entry: Entry, etag: str | None) -> None:
     """Raise `PreconditionError` if an ETag is given and does not match the entry."""
-    if etag not in {None, "*"} and bare(etag) != bare(entry.etag):
+    if etag not in {None, "*"} and strip_mark(etag) != strip_mark(entry.etag):
         raise PreconditionError(f"{entry.path} has changed; nothing was done")
 
 

@@ -36,7 +36,7 @@ from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import bare
+from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -259,7 +259,7 @@ class _Copier:
         for path in deepest_first(late):
             one = late[path]
             gone = replace(delete_change(one), path=source.server.hide(one.path))
-            gone = replace(gone, base=gone.base and bare(gone.base))
+            gone = replace(gone, base=gone.base and strip_mark(gone.base))
             with suppress(ConflictError, BadRequestError):  # the folder is no longer empty
                 await source.node.commit(CommitRequest(deletes=[gone]))
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from aeorsync.core.private.seals import Marked, bare
+from aeorsync.core.private.seals import Marked, strip_mark
 from aeorsync.errors import BadRequestError, ForgedError, NotFoundError
 from aeorsync.wire.blobs import CommitFile, CommitLink, CommitRequest
 from aeorsync.wire.sync import FileAdded, LinkAdded, Loser
@@ -49,7 +49,7 @@ def rewrite_change(version: Loser, path: str, base: str | None) -> CommitFile | 
 def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
     """Return the version with the given ID from the versions of a conflict."""
     for one in versions:
-        if bare(one.version) == bare(version):
+        if strip_mark(one.version) == strip_mark(version):
             return one
     raise NotFoundError(f"{path} has no such version in conflict")
 

@@ -46,7 +46,7 @@ from aeorsync.core.paths import MAX_PATH, literal
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
-from aeorsync.core.private.seals import STATELESS_WRITER, Marked, Seal, bare
+from aeorsync.core.private.seals import STATELESS_WRITER, Marked, Seal, strip_mark
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -392,7 +392,7 @@ class PrivateServer:
         """Return the plaintext paths and the node's form of the versions, by encrypted path."""
         paths = {self.hide(path): path for path in versions}
         return paths, {
-            hidden: replace(one, version=bare(one.version), etag=bare(one.etag))
+            hidden: replace(one, version=strip_mark(one.version), etag=strip_mark(one.etag))
             for hidden, one in zip(paths, versions.values(), strict=True)
         }
 
@@ -453,7 +453,7 @@ class PrivateServer:
                 path=self.hide(one.path),
                 chunks=[name.hex() for name in (head.id, *opened.pieces)],
                 content_type=layout.SEALED_TYPE,
-                base=bare(one.base),
+                base=strip_mark(one.base),
             )
             for one, opened, head in zip(written, made, headers, strict=True)
         ]
@@ -552,7 +552,7 @@ class PrivateServer:
         found = []
         for one in deletes:
             path = self.hide(one.path)
-            found.append(replace(one, path=path, base=one.base and bare(one.base)))
+            found.append(replace(one, path=path, base=one.base and strip_mark(one.base)))
             if (above := path.rpartition("/")[0]).endswith(NAME_CONTINUATION):
                 found.append(CommitDelete(path=above, folder=True))
         return found
@@ -584,7 +584,7 @@ class PrivateServer:
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Resolve a conflict by rewriting the chosen version as a successor of all versions."""
         entry, versions = await self._versions(path)
-        if if_match is not None and bare(if_match) != bare(entry.etag):
+        if if_match is not None and strip_mark(if_match) != strip_mark(entry.etag):
             raise PreconditionError(f"{path} has other versions by now; nothing was changed")
         chosen = pick_version(path, versions, pick)
         if chosen.deleted:
@@ -603,7 +603,7 @@ class PrivateServer:
         history = seals.merge_histories((base.history, Marked.parse(loser.version).history))
         await self.commit(rewrite_commit(path, visible, str(base._replace(history=history))))
         where = url_path("/sync/conflicts", self.hide(path))
-        await self._calls.call("POST", where, {"give_up": bare(version)})
+        await self._calls.call("POST", where, {"give_up": strip_mark(version)})
 
     async def _versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
         """Return the entry at a path and all its versions, with the winner first."""

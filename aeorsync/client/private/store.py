@@ -23,7 +23,7 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import FolderKey
-from aeorsync.core.private.seals import Marked, bare
+from aeorsync.core.private.seals import Marked, strip_mark
 from aeorsync.errors import (
     AeorError,
     ForgedError,
@@ -132,7 +132,7 @@ class EncryptedStore:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_back`."""
         if isinstance(told, FolderAdded) or not self.is_back(told.path, told):
             return told
-        return replace(told, version=str(Marked(bare(told.version), {}, flaw=REPLAYED)))
+        return replace(told, version=str(Marked(strip_mark(told.version), {}, flaw=REPLAYED)))
 
     async def look(
         self, path: str, state: VersionSelector = NOW, most: int = _HEADER_READ_SIZE
@@ -216,7 +216,7 @@ class EncryptedStore:
         path = sealed.genuine().entry.path
         if sealed.whole is None and sealed.state == NOW:
             told = (await self.server.look_up([path])).get(path)
-            if not isinstance(told, FileAdded) or bare(told.etag) != bare(sealed.entry.etag):
+            if not isinstance(told, FileAdded) or strip_mark(told.etag) != strip_mark(sealed.entry.etag):
                 raise PreconditionError(f"{path} was changed just now; try again")
             return self.pieces_of(path, winning_version(told))
         try:
@@ -318,7 +318,7 @@ def entry_of(told: FileAdded | LinkAdded, there: Entry) -> Entry:
         mtime_ns=told.mtime_ns,
         etag=told.etag,
         conflict=bool(told.losers),
-        version=bare(told.version),
+        version=strip_mark(told.version),
     )
     if isinstance(told, LinkAdded):
         size = len(told.target.encode())
@@ -342,7 +342,7 @@ def _forged(there: Entry, path: str, flaw: str) -> ForgedEntry:
     return ForgedEntry(
         path=path,
         name=path.rpartition("/")[2],
-        etag=str(Marked(bare(there.etag), {})),
+        etag=str(Marked(strip_mark(there.etag), {})),
         version=there.version,
         flaw=flaw,
         **kept,

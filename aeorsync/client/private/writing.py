@@ -21,7 +21,7 @@ from aeorsync.client.private.vault import as_chunk
 from aeorsync.core import paths
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import TreePath
-from aeorsync.core.private.seals import bare
+from aeorsync.core.private.seals import strip_mark
 from aeorsync.core.versions import MAX_TARGET, clamp_mtime
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import bridge
@@ -72,7 +72,7 @@ class PrivateWrites(PrivateReads):
             if existing is not None and existing.is_folder:
                 raise ConflictError(f"{path} is a folder; nothing was changed")
             return "" if existing is None else existing.etag or ""
-        if base and bare(base) == base:
+        if base and strip_mark(base) == base:
             raise BadRequestError(f"base is not an ETag from the private folder {self.root}")
         return base
 

@@ -172,6 +172,6 @@ class Marked(NamedTuple):
         return cls(text, dict(edits), mode)
 
 
-def bare(marked: str | None) -> str:
+def strip_mark(marked: str | None) -> str:
     """Return an id or ETag without its mark, as the node knows it."""
     return Marked.parse(marked or "").text

@@ -23,7 +23,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
-from aeorsync.core.private.seals import History, Marked, bare, covers, merge_histories
+from aeorsync.core.private.seals import History, Marked, strip_mark, covers, merge_histories
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -216,7 +216,7 @@ def _apply_releases(
                 if synced is not None:
                     ledger.record([(path, replace(synced, version=""))])
                 continue
-            text = bare(state.base) if state else ""
+            text = strip_mark(state.base) if state else ""
             base = str(Marked(text, history))
             fingerprint = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
             ledger.record(
