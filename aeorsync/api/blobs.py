@@ -49,7 +49,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.chunks.chunking import Chunker
-from aeorsync.core.chunks.signature import chunk_signature, apply_delta
+from aeorsync.core.chunks.signature import apply_delta, chunk_signature
 from aeorsync.core.hashing import HASH_SIZE, chunk_id, parse_hash, parse_ids
 from aeorsync.core.versions import Kind as EntryKind
 from aeorsync.errors import (

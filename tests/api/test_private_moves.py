@@ -55,7 +55,9 @@ def test_private_folders_of_one_name_keep_their_stores_when_both_parents_are_ren
     upload(call, layout.MARKER_CONTENT)
     moves = [("/a/diary", "/z/diary", 1), ("/b/diary", "/y/diary", 2)]
     for old, _, mtime in moves:
-        committed(call, file(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime))
+        committed(
+            call, file(old, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, mtime_ns=mtime)
+        )
         put(call, f"{old}.private/{layout.KDF}", old.encode())
     moved = (file(new, layout.MARKER_CONTENT, mtime_ns=mtime) for _, new, mtime in moves)
     committed(call, *moved, deletes=[{"path": old} for old, _, _ in moves])
@@ -67,7 +69,9 @@ def test_a_commit_may_delete_the_directories_that_the_store_leaves(call: Browser
     make(call)
     upload(call, layout.MARKER_CONTENT)
     deletes = [{"path": path} for path in (STORE, ROOT, "/home/plain.txt", "/home")]
-    reply = commit(call, file("/work/diary", layout.MARKER_CONTENT), deletes=deletes).raise_for_status()
+    reply = commit(
+        call, file("/work/diary", layout.MARKER_CONTENT), deletes=deletes
+    ).raise_for_status()
     assert [one["path"] for one in reply.json()["deletes"]] == [one["path"] for one in deletes]
     assert listed(call) == ["/work"]
 

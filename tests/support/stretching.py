@@ -3,13 +3,13 @@
 import pytest
 from blake3 import blake3
 
-from aeorsync.core.private.slots import Kdf, Stretched
+from aeorsync.core.private.slots import Kdf, PassphraseKeys
 
 
 @pytest.fixture(autouse=True)
 def quick_stretch(monkeypatch: pytest.MonkeyPatch) -> None:
-    def stretch(kdf: Kdf, passphrase: str) -> Stretched:
+    def stretch(kdf: Kdf, passphrase: str) -> PassphraseKeys:
         both = blake3(kdf.salt + passphrase.encode()).digest(64)
-        return Stretched(both[:32], both[32:])
+        return PassphraseKeys(both[:32], both[32:])
 
     monkeypatch.setattr(Kdf, "stretch", stretch)

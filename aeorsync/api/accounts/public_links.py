@@ -126,7 +126,9 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         raise DeniedError("public links are turned off at this node")
     _check(request)
     created = await bridge.run(_find, node, call.caller.access, path, hand_in=request.hand_in)
-    title = delegation.check_label((request.title or "").strip()) or public_links.default_title(path)
+    title = delegation.check_label((request.title or "").strip()) or public_links.default_title(
+        path
+    )
     password = request.password
     link = PublicLink(
         secret_hash=public_links.digest(public_links.secret_of(record.key_id, node.seal_secret)),

@@ -121,7 +121,9 @@ class _Decryptor:
             path = hidden = above + name
             try:
                 if not (
-                    is_folder and name.endswith(NAME_CONTINUATION) and not above.endswith(f"{NAME_CONTINUATION}/")
+                    is_folder
+                    and name.endswith(NAME_CONTINUATION)
+                    and not above.endswith(f"{NAME_CONTINUATION}/")
                 ):
                     path = self._key.show(hidden)
                     self._entry(source, name, path, is_folder=is_folder)

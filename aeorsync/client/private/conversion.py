@@ -161,7 +161,10 @@ class Conversion:
         """Write the marker file; return False if something unencrypted has taken its path."""
         with suppress(PreconditionError, ConflictError):
             await self._node.put(
-                self._root, layout.MARKER_CONTENT, content_type=layout.MARKER_TYPE, on_conflict="refuse"
+                self._root,
+                layout.MARKER_CONTENT,
+                content_type=layout.MARKER_TYPE,
+                on_conflict="refuse",
             )
         return await PrivateRootFinder(self._node).is_marker(self._root)
 
@@ -248,7 +251,10 @@ async def _list_encrypted(folder: AsyncPrivateFolder) -> Listing:
 
 
 def _is_folder_or_marker(version: Loser) -> bool:
-    return version.kind == "directory" or version.content_hash == content_hash(layout.MARKER_CONTENT).hex()
+    return (
+        version.kind == "directory"
+        or version.content_hash == content_hash(layout.MARKER_CONTENT).hex()
+    )
 
 
 def _has_equal_version(encrypted: ListedEntry | None, plain: ListedEntry | None) -> bool:

@@ -209,7 +209,10 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
                 await self._rewrite_change(own, chosen_version, own, current.etag or "")
             )
         [reply] = await self.apply([changes], consistency=consistency)
-        ids = {one.path: strip_mark(one.version) for one in (*reply.deletes, *reply.files, *reply.links)}
+        ids = {
+            one.path: strip_mark(one.version)
+            for one in (*reply.deletes, *reply.files, *reply.links)
+        }
         saved = [BesideCopy(one, ids[one]) for one in copies]
         return Resolved(own, ids.get(own, ""), _as_retained(others), saved)
 

@@ -569,7 +569,9 @@ class PrivateServer:
                 return await self._calls.commit(request, chunks, along, consistency=consistency)
             except AeorError as error:
                 rest = [one for one in request.deletes if one.path != error.path]
-                if len(rest) == len(request.deletes) or not (error.path or "").endswith(NAME_CONTINUATION):
+                if len(rest) == len(request.deletes) or not (error.path or "").endswith(
+                    NAME_CONTINUATION
+                ):
                     raise
                 # An unseen version remains under this long name.
                 request = replace(request, deletes=rest, op="")

@@ -216,7 +216,9 @@ class EncryptedStore:
         path = sealed.genuine().entry.path
         if sealed.whole is None and sealed.state == NOW:
             told = (await self.server.look_up([path])).get(path)
-            if not isinstance(told, FileAdded) or strip_mark(told.etag) != strip_mark(sealed.entry.etag):
+            if not isinstance(told, FileAdded) or strip_mark(told.etag) != strip_mark(
+                sealed.entry.etag
+            ):
                 raise PreconditionError(f"{path} was changed just now; try again")
             return self.pieces_of(path, winning_version(told))
         try:

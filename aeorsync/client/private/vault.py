@@ -25,8 +25,8 @@ from aeorsync.core.private.slots import (
     NONCE_SIZE,
     SALT_SIZE,
     Kdf,
+    PassphraseKeys,
     Slot,
-    Stretched,
     generated_passphrase,
 )
 from aeorsync.errors import (
@@ -152,7 +152,7 @@ def _is_utf8(passphrase: str) -> bool:
 
 
 def open_slots(
-    root: str, kdf: Kdf, members: Iterable[StoredSlot], stretched: Stretched
+    root: str, kdf: Kdf, members: Iterable[StoredSlot], stretched: PassphraseKeys
 ) -> tuple[FolderKey, StoredSlot]:
     """Return the key in the slot that a passphrase opens, and that slot; see `unlock`."""
     for member in members:

@@ -154,7 +154,9 @@ class FolderKey(Chunking):
     def show(self, hidden: str) -> str:
         """Decrypt a path that `hide` encrypted, or raise `ForgedError`."""
         above, names = "", []
-        for text in hidden.replace(f"{NAME_CONTINUATION}/", NAME_CONTINUATION).split("/") if hidden else ():
+        for text in (
+            hidden.replace(f"{NAME_CONTINUATION}/", NAME_CONTINUATION).split("/") if hidden else ()
+        ):
             try:
                 box = base64.urlsafe_b64decode(text.replace(NAME_CONTINUATION, "") + "==")
                 names.append(self._siv.decrypt(box, [above.encode()]).rstrip(b"\0").decode())

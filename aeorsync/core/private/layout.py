@@ -16,7 +16,9 @@ KEYS: Final = f"{RECORDS}/keys"
 KDF: Final = f"{KEYS}/kdf.json"
 GONE: Final = f"{RECORDS}/gone"
 
-MARKER_CONTENT: Final = b"This is a private folder. Open it with: aeorsync sync FOLDER URL --private\n"
+MARKER_CONTENT: Final = (
+    b"This is a private folder. Open it with: aeorsync sync FOLDER URL --private\n"
+)
 MARKER_TYPE: Final = "application/vnd.aeorsync.private"
 SEALED_TYPE: Final = "application/vnd.aeorsync.sealed"
 """Media type of everything that is encrypted."""

@@ -63,7 +63,7 @@ class Kdf(msgspec.Struct, frozen=True):
             raise ForgedError("its kdf.json asks for a way to the key that aeorsync never writes")
         return kdf
 
-    def stretch(self, passphrase: str) -> "Stretched":
+    def stretch(self, passphrase: str) -> "PassphraseKeys":
         """Derive the keys of a passphrase. This takes about a second and `memory` bytes."""
         if _GENERATED.fullmatch(passphrase.strip()):  # copied from paper, in any case
             passphrase = _grouped(re.sub(r"[-\s]", "", passphrase).lower())
@@ -75,10 +75,10 @@ class Kdf(msgspec.Struct, frozen=True):
                 f"not enough memory: a passphrase needs {self.memory >> 20} MiB for about a"
                 " second. Free some memory or raise the limit of this process, then try again"
             ) from error
-        return Stretched(both[:KEY_SIZE], both[KEY_SIZE:])
+        return PassphraseKeys(both[:KEY_SIZE], both[KEY_SIZE:])
 
 
-class Stretched(NamedTuple):
+class PassphraseKeys(NamedTuple):
     """The keys that argon2id derives from a passphrase."""
 
     check: bytes
@@ -94,14 +94,14 @@ class Slot(msgspec.Struct, frozen=True):
     label: bytes  # encrypted name of the passphrase's owner
 
     @classmethod
-    def make(cls, key: FolderKey, stretched: Stretched, label: str, nonce: bytes) -> "Slot":
+    def make(cls, key: FolderKey, stretched: PassphraseKeys, label: str, nonce: bytes) -> "Slot":
         """Return the slot of a passphrase; the nonce is random."""
         box = crypto_aead_xchacha20poly1305_ietf_encrypt(
             key.secret, CONTEXT.encode(), nonce, stretched.wrap
         )
         return cls(stretched.check, nonce, box, key.encrypt("label", label.encode()))
 
-    def open(self, stretched: Stretched) -> FolderKey | None:
+    def open(self, stretched: PassphraseKeys) -> FolderKey | None:
         """Return the folder's key; None if this is not the slot of that passphrase."""
         if not hmac.compare_digest(self.check, stretched.check):
             return None

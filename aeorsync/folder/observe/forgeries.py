@@ -23,7 +23,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
-from aeorsync.core.private.seals import History, Marked, strip_mark, covers, merge_histories
+from aeorsync.core.private.seals import History, Marked, covers, merge_histories, strip_mark
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote

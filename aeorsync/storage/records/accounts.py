@@ -424,7 +424,9 @@ class LoginSessions:
 
         ``until_ms`` is when the key expires. The future has the first refresh token.
         """
-        token = refresh_tokens.first_token(key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE))
+        token = refresh_tokens.first_token(
+            key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE)
+        )
 
         def operation(chains: Edit[LoginSession]) -> RefreshToken:
             _make_room(chains, key_id, in_browser=in_browser)

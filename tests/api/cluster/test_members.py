@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from aeorsync.core.auth.serials import Serial, parse_serial, format_serial
+from aeorsync.core.auth.serials import Serial, format_serial, parse_serial
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE

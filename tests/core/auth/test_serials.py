@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.auth.serials import Serial, parse_serial, format_serial, revokes
+from aeorsync.core.auth.serials import Serial, format_serial, parse_serial, revokes
 from aeorsync.errors import BadRequestError
 
 NODE = 0x5F3A_0000_0000_0007

@@ -42,7 +42,11 @@ def vectors():
             "plain": plain.hex(),
             "stored": (seals.encrypt_seal(key, file) + data).hex(),
         },
-        "symlink": {"path": "now", "target": "2026", "stored": seals.encrypt_seal(key, link).hex()},
+        "symlink": {
+            "path": "now",
+            "target": "2026",
+            "stored": seals.encrypt_seal(key, link).hex(),
+        },
         "note": {"path": "old.txt", "history": list(map(list, edits)), "stored": note.hex()},
         "cuts_of_a_million_bytes_of_blake3_of_cuts": [*cuts, len(chunker.finish())],
     }
