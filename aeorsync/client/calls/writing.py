@@ -76,16 +76,16 @@ class WriteOptions:
     fork: str | None = None
     consistency: Consistency | None = None
 
-    def completed(self, stat_result: os.stat_result | None) -> "WriteOptions":
+    def completed(self, facts: os.stat_result | None) -> "WriteOptions":
         """Return the options with defaults filled in from the file's stat result."""
-        if stat_result is None:
+        if facts is None:
             return self
-        is_executable = bool(stat_result.st_mode & stat.S_IXUSR)
+        is_executable = bool(facts.st_mode & stat.S_IXUSR)
         return replace(
             self,
-            mtime_ns=stat_result.st_mtime_ns if self.mtime_ns is None else self.mtime_ns,
+            mtime_ns=facts.st_mtime_ns if self.mtime_ns is None else self.mtime_ns,
             executable=is_executable if self.executable is None else self.executable,
-            closed=closed_by(stat_result.st_mode),
+            closed=closed_by(facts.st_mode),
         )
 
     def fields(self) -> dict[str, str]:
