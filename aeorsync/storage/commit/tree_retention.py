@@ -54,7 +54,7 @@ class TreeRetention:
         """Keep every tree node until `update` has set the limit again."""
         self._store.keep_until(EVERYTHING)
 
-    def heard(self, rows: list[Change]) -> None:
+    def on_changes(self, rows: list[Change]) -> None:
         """Retain all nodes and schedule `update` if a commit changed the referenced trees."""
         if any(is_record_key(row.key) and self._changes_referenced_trees(row) for row in rows):
             try:

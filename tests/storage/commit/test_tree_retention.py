@@ -167,7 +167,7 @@ def test_what_a_record_names_is_kept_if_the_tree_around_it_is_damaged(node: Repo
     assert node.store._kept != EVERYTHING
     with patch.object(node.store, "node", side_effect=CorruptError("as if")):
         node._cache.clear()
-        node._retention.heard([replace(new, was=new.now)])
+        node._retention.on_changes([replace(new, was=new.now)])
     assert node.store._kept == EVERYTHING
 
 
