@@ -1,14 +1,15 @@
-"""Makes many changes of one client together or not at all.
+"""Applies a batch of changes from one client atomically.
 
     deletes, folders, files, symlinks      in this order; each list in the client's order
 
-A batch runs as one operation of the writer thread. If one change raises, none is made, and readers
-see the state before or after all of them. The error names its ``path``.
+A batch runs as one operation of the writer thread. If any change raises, none is applied, and the
+error names the ``path`` of that change. Readers see the state either before or after the whole
+batch.
 
-A client may edit a version that lost a conflict. So that readers go on seeing the winner, it
-writes the winner again in the same batch: then a file is listed twice, each time with its own
-base. If the client gets no answer and sends the batch again, such a pair changes nothing, just as
-a single file changes nothing.
+A client may edit a version that lost a conflict. To keep the winner visible, the client rewrites
+the winner in the same batch, so the file is listed twice, each time with its own base. If the
+client gets no response and retries the batch, such a pair changes nothing, just like a single
+file.
 """
 
 from collections import Counter
@@ -41,7 +42,7 @@ from aeorsync.storage.commit.path_state import live_versions
 
 
 class Put(msgspec.Struct, frozen=True, gc=False):
-    """A file or symlink to make or replace; ``base`` is what was edited, see `Conditions`."""
+    """A file or symlink to create or replace. For ``base``, see `Conditions`."""
 
     path: TreePath
     state: FileState | LinkState
@@ -49,7 +50,7 @@ class Put(msgspec.Struct, frozen=True, gc=False):
 
 
 class Folder(msgspec.Struct, frozen=True, gc=False):
-    """A folder to make."""
+    """A folder to create."""
 
     path: TreePath
     mtime: int | None = None  # nanoseconds since the Unix epoch; None for now
@@ -62,23 +63,23 @@ class Delete(msgspec.Struct, frozen=True, gc=False):
     path: TreePath
     base: Vector | None = None  # the versions that the client had seen; None for all
     is_folder: bool = False  # the client had seen a folder; anything else at the path stays
-    is_confirmed: bool = False  # a person has confirmed it; see `storage.commit.confirmations`
+    is_confirmed: bool = False  # confirmed by a user; see `storage.commit.confirmations`
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The changes that one client asks for."""
+    """The changes that one client requests."""
 
     access: Access
     deletes: Sequence[Delete] = ()  # paths to delete, deepest first
     folders: Sequence[Folder] = ()
     puts: Sequence[Put] = ()  # files to write, then symlinks
-    # Refuse the whole batch if a path has a version that its base does not cover; otherwise that
-    # version stays, as a conflict.
+    # Reject the whole batch if a path has a version that its base does not cover. If false, that
+    # version remains as a conflict.
     refuses: bool = False
-    # The versions this node knew before. With it, deleting a file that has not arrived here yet is
-    # refused: the tombstone could not cover it, so it would reappear when it arrives. None to
-    # refuse no deletion for that reason.
+    # The versions that this node knew before the batch. If set, deleting a file that has not
+    # arrived here yet is rejected, because the tombstone could not cover the file and it would
+    # reappear on arrival. None disables this check.
     known: Knowledge | None = None
 
 
@@ -103,7 +104,7 @@ class Outcome:
 
 
 def run(draft: Draft, batch: Batch) -> Outcome:
-    """Make the changes of a batch; an error names the ``path`` of the one that failed."""
+    """Apply a batch. An error names the ``path`` of the change that failed."""
     deleted = [_delete(draft, batch, change) for change in batch.deletes]
     confirmations.confirm(draft, (to_key(one.path) for one in batch.deletes if one.is_confirmed))
     return Outcome(
@@ -162,7 +163,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
 
 
 def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> None:
-    """Refuse a deletion whose base has versions that have not arrived on this node yet."""
+    """Reject a deletion whose base has versions that have not reached this node yet."""
     if change.base is None or batch.known is None:
         return
     seen = entry.context if entry is not None else ()
@@ -172,7 +173,7 @@ def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> No
         )
 
 
-# Making
+# Creating
 
 
 def _make_folder(draft: Draft, batch: Batch, change: Folder) -> Done:
@@ -216,9 +217,9 @@ def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
 def _all_stated(
     draft: Draft, batch: Batch, path: TreePath, changes: Sequence[Put]
 ) -> list[Version] | None:
-    """Return the versions that already have the states of several changes of one path.
+    """Return the existing versions that match several changes of one path, winner last.
 
-    The last one is the winner. None if a state is missing: then all are written.
+    Returns None if any state is missing, in which case all changes are written.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     require_put(draft, path, batch.access)
@@ -259,7 +260,7 @@ def _put(
 
 
 def _refuse_unseen(batch: Batch, old: Visible | None, base: Vector | None, path: TreePath) -> None:
-    """With ``refuses``, refuse a base that covers none of the visible versions."""
+    """If ``refuses`` is set, reject a base that covers none of the visible versions."""
     if not batch.refuses or base is None or old is None:
         return
     if not any(covers(base, version.dot) for version in (old.winner, *old.losers)):
@@ -269,7 +270,7 @@ def _refuse_unseen(batch: Batch, old: Visible | None, base: Vector | None, path:
 def _done(
     draft: Draft, batch: Batch, path: TreePath, version: Version, losers_before: int
 ) -> Done:
-    """Return the result of a change; with ``refuses``, refuse one that added a conflict."""
+    """Return the result of a change. If ``refuses`` is set, reject a new conflict."""
     entry = draft.entry(to_key(path)) or Entry((version,))
     losers = len(visible_versions(entry).losers)
     if batch.refuses and losers > losers_before:

@@ -1,8 +1,8 @@
-"""Compares what a client says of a path with what is there, before the path is changed.
+"""Checks a client's preconditions against the current entry before a path is changed.
 
-It may set conditions, and name the *base* of its edit: the context of the edited version
-(`core.versions`), that is all versions that it had seen. None stands for a client that has seen
-all current versions.
+A client may set conditions and specify the *base* of its edit. The base is the context of the
+edited version (`core.versions`), meaning all versions that the client had seen. None means that
+the client has seen all current versions.
 """
 
 from collections.abc import Callable
@@ -25,8 +25,8 @@ class Conditions(msgspec.Struct, frozen=True, gc=False):
 
     if_match: Tags = None  # refuse with 412 unless the current entry is one of these ("*": any)
     if_none_match: Tags = None  # refuse with 412 if the current entry is one of these ("*": any)
-    # The versions that the client had seen; a version it had not seen stays as a conflict. None:
-    # it has seen all current versions.
+    # The versions that the client had seen, or None for all current versions. An unseen version
+    # remains as a conflict.
     base: Vector | None = None
     # Write a new version even if the current one has the same state already.
     states_again: bool = False
@@ -62,12 +62,12 @@ def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
 def stated(
     entry: Entry | None, old: Visible | None, base: Vector | None, says: Callable[[Version], bool]
 ) -> Version | None:
-    """Return the version that already has the state a client writes; None if it must be written.
+    """Return the existing version with the state that a client writes, or None.
 
-    A client that got no answer sends its edit again, with the same base. By then, its first try
-    has replaced the versions that the base covers, and its own version is there.
+    A client that got no response retries its edit with the same base. By then, the first attempt
+    has replaced the versions that the base covers, and its version already exists.
 
-    ``says`` tells whether a version has the state that the client writes.
+    ``says`` returns whether a version has the state that the client writes.
     """
     if entry is None or old is None:
         return None

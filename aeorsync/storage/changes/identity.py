@@ -1,19 +1,21 @@
-"""Decides whether what arrives at a path is what was there before, on every route.
+"""Decides, for every route, whether an entry written to a path is the same file as before.
 
-The identity of a file or directory is the time when it was created (`Version.created`). Whatever
-follows another thing at one path gets a different one, even in the same millisecond.
+The identity of a file or directory is its creation time (`Version.created`). An entry that
+replaces a different one at the same path gets a different identity, even within the same
+millisecond.
 
-    what happens at a path                                    the identity there is
-    ----------------------                                    ---------------------
-    the file is written                                       kept
-    a temporary file is moved over it                         kept: a save
-    it is deleted; a temporary file from before is moved in   kept: a save
-    it is moved to a temporary name; a file takes its place   kept: a save
-    something else is moved there                             that of what was moved
-    something is created there                                new
+    event at a path                                           identity afterward
+    ---------------                                           ------------------
+    the file is written                                       unchanged
+    a temporary file is moved over it                         unchanged (a save)
+    it is deleted; an earlier temporary file is moved in      unchanged (a save)
+    it is moved to a temporary name; a file takes its place   unchanged (a save)
+    another entry is moved there                              that of the moved entry
+    an entry is created there                                 new
 
-The steps of a save count only if one key makes them within `SAVING_MS`. All of this is read from
-the tree, so it also holds across nodes and restarts. `core.scratch_names` knows the names.
+The steps count as a save only if one API key performs them within `SAVING_MS`. All of this is read
+from the tree, so it also works across nodes and restarts. `core.scratch_names` recognizes
+temporary names.
 """
 
 from collections.abc import Sequence
@@ -32,11 +34,11 @@ from aeorsync.storage.tree.move_records import Move
 SAVING_MS: Final = 60_000
 """Longest time between the steps of one save."""
 _AHEAD_MS: Final = 1_000
-"""How far identities that were given in one millisecond may run ahead of the clock."""
+"""How far identities assigned within one millisecond may run ahead of the clock."""
 
 
 def new_identity(draft: Draft, path: TreePath) -> int:
-    """Return the identity of something that is created at a path now."""
+    """Return the identity for an entry created at a path now."""
     last = _last(draft, path)
     is_taken = last is not None and 0 <= last.created - draft.now_ms < _AHEAD_MS
     return last.created + 1 if last is not None and is_taken else draft.now_ms
@@ -77,7 +79,7 @@ def plan_move(
     if saved is not None:
         return Move(source, target, created, saved.created, is_file, is_save=True)
     last = _last(draft, target)
-    # All files of one commit have the same time, and must not pass for each other.
+    # All files of one commit have the same time, but must remain distinguishable.
     is_taken = last is not None and last.created == created
     if is_taken and source not in move_records.later_paths(draft, target):
         created += 1
@@ -112,7 +114,7 @@ def _write_record(draft: Draft, move: Move, path: TreePath, name: bytes, other: 
 
 
 def _last(draft: Draft, path: TreePath) -> Version | None:
-    """Return what is at a path, or the tombstone of what was there last."""
+    """Return the winning version at a path, which may be a tombstone."""
     entry = draft.entry(to_key(path))
     return None if entry is None else visible_versions(entry).winner
 

@@ -1,21 +1,22 @@
-"""Deletes some versions of a path in conflict, so that no other deletion can take what stays.
+"""Deletes some versions of a conflict, and protects the rest from concurrent deletions.
 
-Two people may tidy up one conflict at the same time, each for another version. If each only
-deleted what the other kept, nothing would be left. So who deletes a version also writes the best
-of those that stay anew. Nobody else has seen the new one, and a deletion removes only what its
-author had seen: where both meet, both new versions are there, in conflict.
+Two users may clean up the same conflict concurrently, each keeping a different version. If each
+only deleted the version that the other kept, nothing would remain. Deleting a version therefore
+also rewrites the highest-ranked remaining version. No one else has seen the new version, and a
+deletion removes only versions that its author had seen. When the two changes merge, both new
+versions exist, in conflict.
 
-    seen by who deletes     then
-    -------------------     ----
-    all that is there       the path is deleted
-    a part of it            the best of the others is written anew, and replaces that part
-    nothing of it           what is there stays, in conflict with the deletion; or without one, if
-                            it was written anew when what is deleted went
+    the deleting client saw   result
+    -----------------------   ------
+    all versions              the path is deleted
+    some versions             the best of the others is rewritten and replaces those seen
+    none of the versions      the versions remain, in conflict with the deletion (no conflict
+                              if they were rewritten when the deleted version was removed)
 
-A client deletes several versions one by one, under the names by which it knows them, and the first
-of these deletions renames one of the others. So a tombstone keeps the former name of the new
-version (`storage.commit.given_up`). Whoever edits it may use that name. To delete it, only who
-wrote it anew may: to anybody else it is new.
+A client deletes several versions one by one, using the ids that it knows, and the first deletion
+changes the id of one of the others. A tombstone therefore records the former id of the new version
+(`storage.commit.given_up`). Any client may use that id to edit the version. Only the author of the
+rewrite may use it to delete the version, because the version is new to everyone else.
 """
 
 from collections.abc import Sequence
@@ -33,10 +34,10 @@ from aeorsync.storage.commit.path_state import state_of
 def known_by_now(
     draft: Draft, path: TreePath, base: Vector | None, *, deletes: bool = False
 ) -> Vector | None:
-    """Return a base with the versions that its client knows by a former name.
+    """Return ``base`` extended by the versions that the client knows under a former id.
 
-    ``base`` is what the client had seen; None for all. If it ``deletes`` them, only what the same
-    author has written anew counts.
+    ``base`` covers the versions that the client had seen, and None means all. If ``deletes`` is
+    set, only rewrites by the same author count.
     """
     key = to_key(path)
     entry = draft.entry(key) if base else None
@@ -54,7 +55,7 @@ def known_by_now(
 
 
 def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
-    """Whether all that a client had seen of a path was deleted before, also by somebody else."""
+    """Whether all versions that a client had seen were already deleted, by any author."""
     if base is None or any(covers(base, v.dot) for v in entry.versions if not v.deleted):
         return False
     known = dict(base)
@@ -67,7 +68,7 @@ def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> 
 
 
 def delete_a_part(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
-    """Delete what a client had seen of a path; return False if that was all or nothing of it."""
+    """Delete the versions that a client had seen. Return False if that is all or none."""
     if base is None:
         return False
     sight = visible_versions(entry)
@@ -86,12 +87,12 @@ def delete_a_part(draft: Draft, path: TreePath, entry: Entry, base: Vector | Non
 def keep_rest(
     draft: Draft, path: TreePath, entry: Entry, stays: Sequence[Version], gone: Vector = ()
 ) -> Version:
-    """Replace all versions of a path but some, by writing the first of these anew.
+    """Replace all versions of a path except ``stays``, by rewriting the first of ``stays``.
 
-    Versions that ``gone`` covers go, even if one that stays has the same state, or if they have
-    not arrived here yet.
+    Versions that ``gone`` covers are removed, even if a remaining version has the same state or if
+    they have not arrived here yet.
 
-    It keeps its old stamp. So an edit of it that was made elsewhere at the same time replaces it
+    The rewritten version keeps its stamp, so a concurrent edit of it on another node replaces it
     without a conflict (`core.merge`).
     """
     best, *others = stays
@@ -103,7 +104,7 @@ def keep_rest(
     known = joined_vector(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
     if not any(covers(known, version.dot) for version in beside):
         return draft.write(path, state_of(best), known, best)
-    # A vector cannot cover the one without the others, so all are written anew.
+    # No vector covers the removed versions without the others, so rewrite all of them.
     known = joined_vector(entry.context, gone)
     new = [draft.write(path, state_of(one), known, one) for one in reversed(stays)]
     return new[-1]

@@ -16,10 +16,10 @@ class Links(Protocol):
     """The public links; see `storage.records.public_links.PublicLinks`."""
 
     def follow(self, draft: Draft, moves: Sequence[Move]) -> int:
-        """Update the links after moves; return how many went along."""
+        """Update the links after moves, and return how many were moved."""
 
     def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
-        """Suspend the links to what was in a directory that a new one has replaced."""
+        """Suspend the links to the contents of a directory that has been replaced."""
 
 
 def move(
@@ -33,7 +33,7 @@ def move(
     replaces: bool = False,
     seen: Vector | None = None,
 ) -> tuple[Kind, int]:
-    """Do `operations.rename` in the present tree; return the kind, and how many links followed."""
+    """Run `operations.rename` in the current tree. Return the kind and moved link count."""
     kind, moves = operations.move_entries(
         draft, path, to, conditions, access=access, replaces=replaces, seen=seen
     )

@@ -43,7 +43,7 @@ from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
 Deleted: TypeAlias = tuple[TreePath, Version]
-"""A deleted path, and the version that undeleting would bring back."""
+"""A deleted path and the version that restoring it would bring back."""
 
 
 class FileState(msgspec.Struct, frozen=True, gc=False):
@@ -53,8 +53,8 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
     content_type: str
     executable: bool | None = None
     mtime: int | None = None
-    created: int | None = None  # its identity, if the client said where it came from
-    has_exact_mode: bool = False  # whether it also opens a file that was closed (`core.modes`)
+    created: int | None = None  # its identity, if the client specified an origin
+    has_exact_mode: bool = False  # whether it may also restore permissions (`core.modes`)
 
     def stored_type(self, previous: Version | None) -> str:
         """Return the media type to store, with the permissions inherited from a version."""
@@ -62,7 +62,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
         return modes.inherit(self.content_type, kept, is_exact=self.has_exact_mode)
 
     def is_stated_by(self, version: Version) -> bool:
-        """Whether a version says all of this already."""
+        """Whether a version already has this state."""
         return (
             version.kind == Kind.FILE
             and not version.deleted
@@ -82,7 +82,7 @@ class LinkState(msgspec.Struct, frozen=True, gc=False):
     created: int | None = None  # as in `FileState`
 
     def is_stated_by(self, version: Version) -> bool:
-        """Whether a version says all of this already."""
+        """Whether a version already has this state."""
         return (
             version.kind == Kind.SYMLINK
             and not version.deleted
@@ -133,7 +133,7 @@ def put_file(
 def create_file(
     draft: Draft, key: bytes, file: FileState, base: Vector | None, *, has_folder: bool
 ) -> Version:
-    """Do what `put_file` does at a key that is free, so there is nothing to compare it with."""
+    """Like `put_file`, for an unused key that has no entry to compare with."""
     if not has_folder:
         _make_parents(draft, from_key(key))
     now = draft.now_ms
@@ -179,12 +179,12 @@ def _identity_of(
     previous: Version | None,
     base: Vector | None,
 ) -> int:
-    """Return the identity of what is written over ``previous``."""
+    """Return the identity of an entry written over ``previous``."""
     if state.created is not None:
         return state.created
     if previous is None:
         return identity.new_identity(draft, path)
-    # An empty base says that the client created a file of its own, and knew of no other.
+    # An empty base means that the client created a new file and knew of no other.
     is_other = base == () and not previous.deleted and previous.content.hash != state.content.hash
     return identity.new_identity(draft, path) if is_other else previous.created
 
@@ -223,8 +223,9 @@ def delete(
 ) -> Kind:
     """Delete a file, a symlink, or a folder, which must be empty unless ``recursive``.
 
-    ``bases`` is what the client had seen of paths in the folder; the others go as they are. Of a
-    path that is both, the file goes, or the folder if the client ``means_folder``.
+    ``bases`` holds the versions that the client had seen of paths in the folder. Other paths are
+    deleted unconditionally. If the path is both a file and a folder, the file is deleted, unless
+    ``means_folder`` is set.
     """
     check(draft, path, conditions)
     sight = draft.live(path)
@@ -246,7 +247,7 @@ def delete(
 
 
 def _kind(sight: Visible | None) -> Kind:
-    """Return what is at a path; without an entry, it is a folder by what is in it."""
+    """Return the kind of a path. A path without an entry is an implicit folder."""
     return Kind.DIRECTORY if sight is None else Kind(sight.winner.kind)
 
 
@@ -260,14 +261,14 @@ def rename(
     replaces: bool = False,
     seen: Vector | None = None,
 ) -> Kind:
-    """Move a file, a symlink, or a folder with its contents; no chunks are copied.
+    """Move a file, a symlink, or a folder with its contents. No chunks are copied.
 
-    Versions in conflict move, too, and stay in conflict. The move is refused if it would let the
-    client read what it could not read before.
+    Conflicting versions also move, and remain in conflict. The move is rejected if it would let
+    the client read anything that it could not read before.
 
-    ``replaces`` and ``seen`` are about what is at the new path; see `_give_way`.
+    ``replaces`` and ``seen`` apply to the entry at the destination (see `_clear_destination`).
 
-    In the present tree use `storage.changes.moves.move`, which also takes public links along.
+    In the current tree, use `storage.changes.moves.move`, which also moves public links.
     """
     kind, _ = move_entries(
         draft, path, to, conditions, access=access, replaces=replaces, seen=seen
@@ -285,7 +286,7 @@ def move_entries(
     replaces: bool,
     seen: Vector | None,
 ) -> tuple[Kind, list[Move]]:
-    """Do what `rename` does, and also return each entry that was moved."""
+    """Like `rename`, but also return each entry that was moved."""
     _check_ways(path, to, "moved", replaces=replaces)
     check(draft, path, conditions)
     sight = draft.live(path)
@@ -317,7 +318,7 @@ def move_entries(
 
 
 def _check_ways(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> None:
-    """Refuse to move or copy where either path is the root or has the other in it."""
+    """Reject a move or copy if either path is the root or contains the other."""
     if path == to:
         raise BadRequestError("source and destination are the same")
     if ROOT in (path, to):
@@ -329,14 +330,15 @@ def _check_ways(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> N
 
 
 def _give_way(draft: Draft, path: TreePath, kind: Kind, access: Access, *, replaces: bool) -> None:
-    """Make room for an entry of a kind.
+    """Prepare a destination for an entry of the given kind.
 
-    A folder goes with all that the client may know of in it. A file or symlink in place of another
-    is written over, so it stays until then: versions that the client had not seen can stay beside
-    the new one.
+    A folder is deleted with all contents visible to the client. A file or symlink that another
+    will overwrite is left in place, so that versions that the client had not seen can remain
+    beside the new one.
 
-    Raises `ConflictError` if something is there, and is not to be replaced; or what is hidden from
-    the client stays. Raises `NotFoundError` if the client may not replace it.
+    Raises `ConflictError` if the destination exists and ``replaces`` is false, or if entries
+    hidden from the client remain. Raises `NotFoundError` if the client may not replace the
+    destination.
     """
     if not is_taken(draft, path, access, kind):
         return
@@ -384,7 +386,7 @@ def copy_as(
 
 
 def _source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | None, list[TreePath]]:
-    """Return what is at a path and in it, as far as the client may copy it."""
+    """Return the entry at a path and the paths below it that the client may copy."""
     sight = draft.live(path)
     inside = within(draft.inside(path), access, Op.READ)
     may = access.may(path, Op.READ) or (not is_leaf(sight) and access.may_enter(path))
@@ -402,7 +404,7 @@ def _copy_all(
     conditions: Conditions = NO_CONDITIONS,
 ) -> list[TreePath]:
     """Copy an entry and some of those inside it; return the new paths."""
-    # All are read first: a copy into a folder above may write over some of them.
+    # Read all sources first, because a copy into an ancestor may overwrite some of them.
     sources = {one: sight.winner for one in (path, *inside) if (sight := draft.live(one))}
     if path not in sources:
         require_put(draft, to, access)
@@ -417,7 +419,7 @@ def _copy_all(
 
 
 def restore(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Version:
-    """Bring back the version that was deleted last at a path."""
+    """Restore the most recently deleted version of a path."""
     entry = draft.entry(to_key(path))
     last = None if entry is None else last_of(entry)
     if is_taken(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
@@ -469,10 +471,10 @@ def _or_now(draft: Draft, mtime: int | None) -> int:
 
 
 def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
-    """Delete the live entry at a path, and nothing inside it.
+    """Delete the live entry at a path, but nothing below it.
 
-    Versions that the client had not seen (``base``; None for all) stay; see `keep_rest`. Returns
-    the deletion; None if something else stays in the place of what was deleted.
+    Versions that ``base`` does not cover remain (see `keep_rest`). None covers all versions.
+    Returns the deletion, or None if another version takes the place of the deleted one.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     if entry is None or sight is None:
@@ -528,15 +530,16 @@ def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Cond
 
 
 def deleted_with(view: View, path: TreePath) -> list[Deleted]:
-    """Return what was deleted last at and below a path; folders come before their contents.
+    """Return the latest deletion at and below a path, with folders before their contents.
 
-    `core.undeleting` says which deletions count as one. Earlier ones in the folder stay.
+    `core.undeleting` defines which deletions count as one. Earlier deletions in the folder are not
+    included.
 
-    If somebody has made the folder again since, its tombstone is gone. Then the last deletion in
-    it before the new folder came to be counts. A folder that was restored came to be long before
-    that.
+    If the folder has been recreated since, its tombstone no longer exists. The last deletion in
+    the folder before the new folder's creation time is then used. A restored folder keeps its
+    original, much earlier creation time.
 
-    Of a folder that is there, it is what was deleted with the one before it.
+    For an existing folder, the result is the entries deleted with its predecessor.
     """
     entry = view.entry(to_key(path))
     deleted = last_of(entry) if entry is not None and live_versions(entry) is None else None

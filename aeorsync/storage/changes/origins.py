@@ -1,10 +1,12 @@
-"""Gives identities to the changes of a commit, as a synced folder reports them.
+"""Assigns identities to the changes of a commit, as reported by a synced folder.
 
-A synced folder sends a rename as a deletion and a new path. With an `Origin` it says that both are
-one thing, or that what is under an old name is new. The contents written are the same without it.
+A synced folder sends a rename as a deletion and a new path. An `Origin` states that both are the
+same entry, or that the entry under an existing name is new. Origins do not affect the content that
+is written.
 
-A move is believed only if the client moved what the node has at the source, and may move it.
-Otherwise the target counts as new, so a public link is suspended and serves nothing else.
+A move is accepted only if the client moved the version that the node has at the source, and has
+permission to move it. Otherwise the target counts as new, so a public link is suspended instead of
+serving other content.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,7 +26,7 @@ from aeorsync.storage.tree.move_records import Move
 
 
 class Origin(msgspec.Struct, frozen=True, gc=False):
-    """Where what is at a path after a commit came from."""
+    """The source of the entry that is at a path after a commit."""
 
     path: TreePath
     source: TreePath | None = None  # None if it is new
@@ -32,7 +34,7 @@ class Origin(msgspec.Struct, frozen=True, gc=False):
 
 
 def run(draft: Draft, links: moves.Links, changes: Batch, origins: Sequence[Origin]) -> Outcome:
-    """Do `private_moves.run`, and apply the origins of its paths."""
+    """Call `private_moves.run` and apply the origins of the batch's paths."""
     if not origins:
         return private_moves.run(draft, changes)
     access, puts = changes.access, {put.path: put for put in changes.puts}
@@ -61,7 +63,7 @@ def run(draft: Draft, links: moves.Links, changes: Batch, origins: Sequence[Orig
 def _file_moves(
     draft: Draft, origins: Sequence[Origin], puts: Mapping[TreePath, Put], access: Access
 ) -> Iterator[Move]:
-    """Yield the moves of files and symlinks that are believed."""
+    """Yield the accepted moves of files and symlinks."""
     for origin in origins:
         source = origin.source
         sight = None if source is None else draft.live(source)
@@ -76,11 +78,11 @@ def _file_moves(
 def _directory_moves(
     draft: Draft, origins: Sequence[Origin], file_moves: Sequence[Move], changes: Batch
 ) -> Iterator[Move]:
-    """Yield the moves of directories that are believed.
+    """Yield the accepted moves of directories.
 
-    A directory has no version that a client could name, and somebody else may have replaced it. So
-    one of its files has to go with it, unless it is and stays empty. The target has to be
-    free, or a link would serve what others have put there.
+    A directory has no version that a client could specify, and someone else may have replaced it.
+    At least one of its files must therefore move with it, unless it is empty before and after. The
+    target must be unused, or a link would serve files that others have put there.
     """
     if not any(origin.source for origin in origins):
         return

@@ -1,16 +1,14 @@
-"""Checks permissions inside a commit, in the writer thread.
-
-So nothing changes between the check and the write.
+"""Checks permissions in the writer thread, so nothing changes between check and write.
 
     put, copy to                 `Op.UPDATE` if the path exists, else `Op.CREATE`
     mkdir, move to, restore      `Op.CREATE`
-    delete, copy, move a folder  everything in it is checked, one by one:
-                                 allowed             is deleted, copied, moved
-                                 hidden              stays, as if it did not exist
-                                 visible but denied  the whole operation is refused
+    delete, copy, move a folder  each entry in the folder is checked:
+                                 allowed             is deleted, copied or moved
+                                 hidden              is ignored, as if it did not exist
+                                 visible but denied  the whole operation is rejected
 
-Missing parent folders are made without a check. What is refused raises `NotFoundError`, as does a
-hidden file in place of a parent folder.
+Missing parent folders are created without a check. A denied operation raises `NotFoundError`, and
+so does a hidden file in place of a parent folder.
 """
 
 from collections.abc import Iterable
@@ -56,7 +54,7 @@ def is_taken(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
 
 
 def has_known(draft: Draft, path: TreePath, access: Access) -> bool:
-    """Whether the client may know of anything below a path."""
+    """Whether any entry below a path is visible to the client."""
     if access.is_everything:
         return draft.has_inside(to_key(path))
     return any(access.may_know(from_key(key)) for key in draft.inside(path))

@@ -57,7 +57,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
 
 
 def run(draft: Draft, changes: Batch) -> Outcome:
-    """Do `batch.run`, and move the stores of the marker files that the batch moves."""
+    """Call `batch.run`, and move the stores of the marker files that the batch moves."""
     moves = _find_moved_markers(draft, changes)
     if not moves:
         return batch.run(draft, changes)
@@ -111,7 +111,7 @@ def _find_moved_markers(draft: Draft, changes: Batch) -> dict[TreePath, TreePath
 def _pair(
     sources: Mapping[TreePath, int | None], targets: Mapping[TreePath, int | None]
 ) -> dict[TreePath, TreePath]:
-    """Pair paths that have the same time, by the names that they end with, then by their order."""
+    """Pair paths with the same time, first by their trailing names and then by order."""
     moves: dict[TreePath, TreePath] = {}
     for count in range(_COMPARED_NAMES, -1, -1):
         waiting: dict[tuple[int | None, tuple[str, ...]], list[TreePath]] = {}

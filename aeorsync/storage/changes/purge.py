@@ -1,23 +1,23 @@
-"""Purges a path, so that nothing is left of it but its name.
+"""Purges a path, so that only its name remains.
 
-Whatever else removes or replaces a file leaves it where it can be had again. A purge does not:
+Every other deletion or replacement leaves a file recoverable. A purge does not:
 
-    where                                   what becomes of it
-    -----                                   ------------------
-    the path and what is in it, live or     a deletion without content replaces it (`purge`),
-    deleted; what forks changed there       which replicates like any other
-    what is kept of its past                each node forgets it
-    snapshots, and what forks began with    one node writes them anew without it
-    its bytes                               each node collects them as garbage, at once
+    data                                    effect of the purge
+    ----                                    -------------------
+    the path and its contents, live or      replaced by a deletion without content (`purge`),
+    deleted, and changes to it in forks     which replicates like any other
+    its version history                     removed by each node
+    snapshots, and the bases of forks       rewritten without the path by one node
+    its chunks                              garbage-collected immediately by each node
 
-`storage.maintenance.purging` does all but the first. It knows what is meant by the vector that
-`purge` returns: all versions that were seen there. What is written later, or elsewhere by somebody
-who does not know of the purge yet, is new, and stays. But what such a one only deletes is not new,
-and the deletion holds it (`late_deletions`).
+`storage.maintenance.purging` performs all steps but the first. The vector that `purge` returns
+identifies what to remove: all versions seen at the path. A version written later, or on a node
+that has not received the purge yet, is new and remains. A deletion made on such a node is not new,
+however, and still holds the purged content (`late_deletions`).
 
-A purge of *old versions* leaves what is live, all directories, and the records of moves and
-arrivals. Besides the vector it names the dots of the versions that stay (`Current`), so that these
-are kept as usual when they are replaced later.
+A purge of *old versions* preserves live versions, all directories, and the records of moves and
+arrivals. Besides the vector, it lists the dots of the preserved versions (`Current`), so that they
+are retained as usual when they are replaced later.
 """
 
 import re
@@ -42,17 +42,17 @@ from aeorsync.storage.tree.snapshot_records import FORKS, OF_PATHS, REPLACED
 from aeorsync.storage.tree.views import View, below
 
 Trace: TypeAlias = tuple[bytes, Entry]
-"""A key of a tree, and the entry there."""
+"""A tree key and its entry."""
 Current: TypeAlias = AbstractSet[Dot] | None
-"""The versions that a purge of old versions leaves; None for a purge of everything."""
+"""The versions that a purge of old versions preserves, or None for a full purge."""
 _ID: Final = re.compile(rb"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 
 
 def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
-    """Replace all that the present trees have at a path and in it by deletions without content.
+    """Replace all current entries at and below a path with deletions without content.
 
-    The draft needs a commit of its own (`PlainRepository.commit`). ``seen`` has the versions that
-    were seen in the past of the path; all that were seen are returned.
+    The draft needs its own commit (`PlainRepository.commit`). ``seen`` covers the versions seen in
+    the history of the path. Returns the vector of all versions seen.
     """
     nothing = _nothing(draft)
     found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
@@ -68,10 +68,10 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
 def purge_old_versions(
     draft: Draft, path: TreePath, seen: Knowledge, elsewhere: Mapping[Dot, bytes]
 ) -> tuple[dict[int, int], set[Dot]]:
-    """Do what `purge` does, but only to deleted files and overruled versions.
+    """Like `purge`, but only for deleted files and overruled versions.
 
-    Also returns the versions that stay. ``elsewhere`` has content hashes of versions that
-    snapshots hold.
+    Also returns the preserved versions. ``elsewhere`` holds the content hashes of versions in
+    snapshots.
     """
     found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
     contents = live_contents(found)
@@ -108,16 +108,16 @@ def is_file(key: bytes, version: Version) -> bool:
 
 
 def late_deletions(entry: Entry) -> list[Version]:
-    """Return the deletions that hold what a purge beside them has replaced."""
+    """Return the deletions that still hold content replaced by a concurrent purge."""
     purges = [dict(one.vector) for one in entry.versions if one.is_purge]
     return [one for one in entry.versions if any(_deletes(one, seen) for seen in purges)]
 
 
 def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
-    """Replace the `late_deletions` at some keys by deletions without content.
+    """Replace the `late_deletions` at ``keys`` with deletions without content.
 
-    Only a node that has purged or deleted there does so. What each other one wrote would be in
-    conflict with a later file, and for ever on a node that gives no files.
+    Only a node that purged or deleted the path does this. A deletion written by any other node
+    would conflict with a later file, permanently so on a node that sends no files.
     """
     for key in keys:
         entry = draft.entry(key) or Entry(())
@@ -131,10 +131,10 @@ def _nothing(draft: Draft) -> State:
 
 
 def see(seen: dict[int, int], trace: Trace) -> None:
-    """Add to a vector what a trace tells of: its versions, and all that their writers had seen.
+    """Add the versions of a trace, and all that their authors had seen, to a vector.
 
-    What is kept of the past has dots of its own. They may be later than an edit of the path that
-    has not arrived here, so they do not count.
+    History records have their own dots. Those dots are ignored, because they may be later than an
+    edit of the path that has not arrived here.
     """
     key, entry = trace
     told: list[Dot] = [dot_of(key, version) for version in entry.versions]
@@ -145,17 +145,17 @@ def see(seen: dict[int, int], trace: Trace) -> None:
 
 
 def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
-    """Yield all that one tree has of a path.
+    """Yield all entries of one tree that relate to a path.
 
-        /a                                             itself, and all that is in it
-        /.aeordb-system/forks/<id>/a                   what a fork has changed there
-        /.aeordb-system/forks/given-up/a/<name>        what is kept of its past
+        /a                                             the path and its contents
+        /.aeordb-system/forks/<id>/a                   a fork's changes to the path
+        /.aeordb-system/forks/given-up/a/<name>        its history records
         /.aeordb-system/forks/settled/a/<name>
         /.aeordb-system/forks/replaced/a/<name>
 
-    The last name of what is kept of the past ends with the id of the version whose state it is.
+    The name of a history record ends with the id of the version that it stores.
 
-    The tree may be that of live entries, or that of tombstones.
+    The tree may be the live tree or the tombstone tree.
     """
     own = to_key(path)
     for place in (own, *(folder + b"\0" + own for folder in _folders(root, read, to_key(FORKS)))):
@@ -164,7 +164,7 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
 
 
 def traces_in(view: View, path: TreePath) -> Iterator[Trace]:
-    """Yield all that both trees of a view have of a path."""
+    """Yield the entries that relate to a path from both trees of a view."""
     for root in (view.head.root, view.head.graves):
         yield from traces(root, view.cache.read, path)
 
@@ -213,7 +213,7 @@ def _deletes(version: Version, seen: Mapping[int, int]) -> bool:
 
 
 def _folders(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:
-    """Yield the keys of what is directly in a folder."""
+    """Yield the keys of the direct children of a folder."""
     start, stop = below(folder)
     while (found := next(merkle.scan(root, read, start, stop), None)) is not None:
         inside = folder + b"\0" + found[0][len(folder) + 1 :].partition(b"\0")[0]

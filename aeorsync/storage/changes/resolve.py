@@ -1,8 +1,8 @@
-"""Resolves conflicts, and undoes that. These are edits of a draft, so they hold on all nodes.
+"""Resolves conflicts and undoes resolutions. Both are draft edits, so they replicate.
 
-resolve, choose    one version stays; the others are given up
-keep_both          nothing is given up: what does not stay is saved beside the path
-undo               the conflict is back as it was
+resolve, choose    one version remains, and the others are discarded
+keep_both          nothing is discarded: the other versions are saved beside the path
+undo               the conflict is restored
 """
 
 from collections.abc import Iterator, Sequence
@@ -56,10 +56,10 @@ def choose(path: TreePath, entry: Entry, pick: str) -> Version:
 
 
 def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
-    """Give up one losing version; other losers stay in conflict.
+    """Discard one losing version. Other losing versions remain in conflict.
 
-    Returns a new version with the state of the winner, which covers the version given up. Raises
-    `ConflictError` if it is what readers see, and `NotFoundError` if there is no conflict, or no
+    Returns a new version with the winner's state, which covers the discarded version. Raises
+    `ConflictError` if the version is the winner, and `NotFoundError` if there is no conflict or no
     such version in it.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
@@ -93,24 +93,26 @@ def keep_both(
     pick: str | None = None,
     access: Access = EVERYTHING,
 ) -> tuple[Version, list[Copy]]:
-    """Resolve a conflict, and save each version that does not stay under a name beside it.
+    """Resolve a conflict, and save the other versions as conflict copies beside the path.
 
-        in conflict                     stays                       saved beside it
-        -----------                     -----                       ---------------
-        files and symlinks              the picked one              all others
+        in conflict                     remains                     saved as a copy
+        -----------                     -------                     ---------------
+        files and symlinks              the picked version          all others
         an edit and a deletion          the edit                    nothing
         the same, the deletion picked   nothing                     the edit
-        a file, and a folder with       the folder, as its content  the file
-        content                         has that name
+        a file and a non-empty folder   the folder, as its content  the file
+                                        has that name
 
-    No bytes are copied: the new files refer to the same chunks.
+    No data is copied, because the new files refer to the same chunks.
 
-    ``name`` is that of the first copy; further ones are numbered. Empty for the names that synced
-    folders give to conflict copies. ``pick`` is what stays, see `resolve`; None for the folder if
-    there is one, else the winner. Returns the version that readers see at the path from now on,
-    and the copies, best first. Raises `NotFoundError` if there is no conflict, or no such version,
-    or the client may not create the copies, and `ConflictError` if a name is taken, or a file was
-    picked where a folder has content.
+    ``name`` is the name of the first copy, and further copies are numbered. If it is empty, copies
+    are named like the conflict copies of synced folders. ``pick`` selects the version to keep (see
+    `resolve`). None selects the folder if there is one, otherwise the winner.
+
+    Returns the version now visible at the path, and the copies, highest-ranked first. Raises
+    `NotFoundError` if there is no conflict or no such version, or if the client may not create the
+    copies. Raises `ConflictError` if a name is taken, or if a file was picked over a non-empty
+    folder.
     """
     entry, sight = draft.entry(to_key(path)), draft.live(path)
     has_content = sight is not None and has_known(draft, path, access)
@@ -176,9 +178,10 @@ class _Taken(msgspec.Struct, frozen=True):
 
 
 def _beside(path: TreePath, name: str) -> TreePath:
-    """Return the path of a name beside a path.
+    """Return the path of a sibling with the given name.
 
-    Raises `BadRequestError` if it is no name, or one that some disks take for that of the path.
+    Raises `BadRequestError` if the name is invalid, and `ConflictError` if some file systems would
+    treat it as the path's own name.
     """
     target = paths.parse(paths.join(parent(path), name))
     if paths.name(target) != name:
@@ -195,24 +198,26 @@ def undo(
     settlement: ResolvedConflict,
     access: Access = EVERYTHING,
 ) -> tuple[Version, list[Copy]]:
-    """Bring back the conflict that a version resolved, and delete the copies made for that.
+    """Restore the conflict that a version resolved, and delete its conflict copies.
 
-    The sides of the conflict are written again, as versions that replace the one that resolved it,
-    and nothing else. So
+    The sides of the conflict are rewritten as versions that replace only the resolving version.
+    Concurrent changes have these effects:
 
-    meanwhile                                 then
-    ---------                                 ----
-    somebody has replaced that version        undoing is refused
-    somebody edited the path elsewhere,       the edit stays beside the sides; one that it was made
-    without having seen that version          from does not come back beside it (`core.merge`)
-    it is undone on two nodes at once         both write equal sides, which are shown as one
-    it is undone on one node and the path     the edit replaces the side that it was made from, and
-    is edited on another                      is in conflict with the others
+        concurrent change                         result
+        -----------------                         ------
+        someone replaced the resolving version    the undo is rejected
+        someone edited the path on another node   the edit remains beside the sides, except the
+                                                  side
+        without having seen that version          that it was based on (`core.merge`)
+        two nodes undo concurrently               both write equal sides, which are shown as one
+        one node undoes while another node        the edit replaces the side that it was based on
+                                                  and
+        edits the path                            conflicts with the others
 
-    The sides have new ids. All else that readers see of them is as it was: times, nodes, bases.
+    The sides get new ids. Their times, nodes, bases and other visible fields are unchanged.
 
-    Returns the version that readers see now, and the copies that stay, as somebody changed them,
-    or the client may not create such a file. Raises `ConflictError` if the version was replaced.
+    Returns the version now visible, and the copies that remain because someone changed them or the
+    client may not create such a file. Raises `ConflictError` if the version was replaced.
     """
     key = to_key(path)
     entry = draft.entry(key)
@@ -232,7 +237,7 @@ def undo(
 
 
 def _delete_copies(draft: Draft, settlement: ResolvedConflict, access: Access) -> Iterator[Copy]:
-    """Delete the copies that nobody changed, and yield the others that the client may know of."""
+    """Delete the unchanged copies, and yield the others that are visible to the client."""
     for path, version_id in settlement.copies:
         sight = draft.live(path)
         if sight is None:

@@ -1,1 +1,1 @@
-"""Makes files of chunks, reads them, and checks them against their hashes."""
+"""Assembles files from chunks, reads them, and verifies them against their hashes."""

@@ -28,7 +28,7 @@ from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.compression import pack
 
 _MAX_NAMED = 500
-"""Most chunks that an error lists."""
+"""Maximum number of chunks listed in an error."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Taken:
 
 
 class Plan(msgspec.Struct, frozen=True, gc=False):
-    """A file that is to be made of chunks."""
+    """A file to assemble from chunks."""
 
     path: str  # path of the file, for errors
     chunks: Sequence[bytes]
@@ -61,10 +61,10 @@ class Known:
 
 
 def compose(store: Store, plans: Sequence[Plan], known: Known) -> list[Content]:
-    """Return the contents of files, made of stored chunks. Blocking.
+    """Assemble files from stored chunks and return their contents. Blocking.
 
-    Raises `BadRequestError` if chunks are missing or damaged here, or a claim of the client is
-    wrong. ``path`` names the file, ``details`` the missing chunks.
+    Raises `BadRequestError` if chunks are missing or damaged, or if a claim of the client is
+    wrong. The error's ``path`` names the file, and its ``details`` list the missing chunks.
     """
     names = {name for plan in plans for name in plan.chunks}
     sizes = store.chunk_sizes(names.difference(known.denied))
@@ -106,7 +106,7 @@ def _compose(
 
 
 def refusal(path: str, text: str, **details: object) -> BadRequestError:
-    """Return the error that refuses a request because of one path."""
+    """Return the error that rejects a request because of one path."""
     error = BadRequestError(f"{path}: {text}; nothing was changed")
     error.details.update(path=path, **details)
     return error

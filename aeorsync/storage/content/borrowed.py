@@ -1,8 +1,8 @@
-"""Reads chunks from the store, and those that were borrowed from other nodes.
+"""Reads chunks from the store and from a cache of chunks borrowed from other nodes.
 
-Where a folder limits its copies, a node lacks the content of files that other nodes keep. To send
-such a file to a client, it borrows the chunks: they are in memory while somebody reads them, and
-are never stored. What reads files need not know of that.
+In a folder with a limited number of copies, a node lacks the content of files that other nodes
+store. To send such a file to a client, the node borrows the chunks: it holds them in memory while
+they are read and never stores them. This is transparent to code that reads files.
 """
 
 import threading
@@ -16,12 +16,12 @@ from aeorsync.storage.store.base import Store, StoredChunk
 from aeorsync.storage.store.compression import is_sound
 
 MAX_BORROWED: Final = 96 << 20
-"""Bytes of borrowed chunks in memory; beyond it, those that were read already go first."""
+"""Maximum bytes of borrowed chunks in memory. Chunks already read are evicted first."""
 _MAX_DAMAGED: Final = 1000
 
 
 class Keeping(Protocol):
-    """Which content belongs on this node; `storage.records.placement` knows it."""
+    """Determines which content belongs on this node. See `storage.records.placement`."""
 
     @property
     def is_limited(self) -> bool:
@@ -29,13 +29,14 @@ class Keeping(Protocol):
 
     @property
     def digest(self) -> str:
-        """Short text that is another one whenever it has changed which node keeps what."""
+        """A short string that changes whenever the assignment of content to nodes changes."""
 
     @property
     def owes(self) -> bool:
-        """Whether content may be missing still.
+        """Whether content may still be missing.
 
-        It was missing when an entry was taken, or the last limit was lifted.
+        This is the case if content was missing when an entry was accepted, or if the last limit
+        was lifted.
         """
 
     @property
@@ -52,11 +53,11 @@ class Keeping(Protocol):
         """Return the nodes that keep a file, its owner first; None if all do."""
 
     def owe(self) -> None:
-        """Note that content is missing here that belongs here; durable on return."""
+        """Durably record that content that belongs on this node is missing."""
 
 
 class KeepsAll:
-    """All content belongs here."""
+    """The placement in which all content belongs on this node."""
 
     is_limited = False
     digest = ""
@@ -95,12 +96,12 @@ class BorrowedChunks:
 
     @property
     def room(self) -> int:
-        """How many bytes may be borrowed without losing any that nobody has read yet."""
+        """The number of bytes that can be borrowed without evicting an unread chunk."""
         with self._lock:
             return MAX_BORROWED - sum(len(chunk.data) for chunk in self._unread.values())
 
     def when_read(self, name: bytes) -> "Future[None]":
-        """Return a future that is done once a chunk is not borrowed, or somebody has read it."""
+        """Return a future that completes once a chunk has been read or is not borrowed."""
         with self._lock:
             if name in self._unread:
                 return self._awaited.setdefault(name, Future())
@@ -118,25 +119,25 @@ class BorrowedChunks:
         return self._size
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """Return chunks in the order asked, unchecked, without those that are in neither."""
+        """Return unverified chunks in the requested order, omitting unavailable ones."""
         if not self._size:
             return self._store.chunks(ids)
         with self._lock:
             held = {name: chunk for name in ids if (chunk := self._take(name)) is not None}
-            self._read |= held  # now the last ones to go
+            self._read |= held  # now the last to be evicted
         rest = [name for name in ids if name not in held]
         if rest:
             held.update((chunk.id, chunk) for chunk in self._store.chunks(rest))
         return [held[name] for name in ids if name in held]
 
     def _take(self, name: bytes) -> StoredChunk | None:
-        """Take a chunk off its shelf. The caller holds the lock."""
+        """Remove and return a borrowed chunk. The caller holds the lock."""
         if name in self._awaited:
             self._awaited.pop(name).set_result(None)
         return self._unread.pop(name, None) or self._read.pop(name, None)
 
     def borrow(self, chunks: Iterable[StoredChunk]) -> None:
-        """Keep chunks of other nodes in memory for those who are about to read them."""
+        """Hold chunks from other nodes in memory for upcoming reads."""
         with self._lock:
             for chunk in chunks:
                 if chunk.id not in self._unread and chunk.id not in self._read:
@@ -156,7 +157,7 @@ class BorrowedChunks:
             return [name for name in ids if not (name in self._unread or name in self._read)]
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """Record that chunks are damaged or lost here; borrowed ones that are damaged go."""
+        """Record that chunks are damaged or lost, and drop damaged borrowed chunks."""
         with self._lock:
             found = [self._unread.get(name) or self._read.get(name) for name in ids]
             lent = {chunk.id: chunk for chunk in found if chunk is not None}
