@@ -142,24 +142,24 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
             raise not_found_error(path)
         entry = draft.entry(to_key(path))
         base = known_by_now(draft, path, change.base, deletes=True)
-        sight = live_versions(entry)
-        if entry is None or sight is None or is_gone(draft, path, entry, base):
+        visible = live_versions(entry)
+        if entry is None or visible is None or is_gone(draft, path, entry, base):
             # The deleted version is gone, or was replaced by one that the client has not seen.
             _refuse_not_arrived(batch, entry, change)
-            return Done(path, is_conflict=sight is not None and bool(sight.losers))
-        if change.is_folder and sight.winner.kind != Kind.DIRECTORY:
-            return Done(path, is_conflict=bool(sight.losers))
-        if sight.winner.kind == Kind.DIRECTORY:
-            if base is not None and not covers(base, sight.winner.dot):
+            return Done(path, is_conflict=visible is not None and bool(visible.losers))
+        if change.is_folder and visible.winner.kind != Kind.DIRECTORY:
+            return Done(path, is_conflict=bool(visible.losers))
+        if visible.winner.kind == Kind.DIRECTORY:
+            if base is not None and not covers(base, visible.winner.dot):
                 return Done(path)
             if has_known(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
-        _refuse_unseen(batch, sight, base, path)
+        _refuse_unseen(batch, visible, base, path)
         version = delete_one(draft, path, base)
         if version is None:
             left = draft.live(path)
             return Done(path, is_conflict=left is not None and bool(left.losers))
-        return _done(draft, batch, path, version, len(sight.losers))
+        return _done(draft, batch, path, version, len(visible.losers))
 
 
 def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> None:
@@ -182,8 +182,8 @@ def _make_folder(draft: Draft, batch: Batch, change: Folder) -> Done:
         if draft.live(path) is None or not batch.access.may_enter(path):
             require_new(draft, path, batch.access)
         is_new = make_folder(draft, path, change.mtime, change.closed)
-        sight = draft.live(path)
-        return Done(path, sight.winner if is_new and sight is not None else None)
+        visible = draft.live(path)
+        return Done(path, visible.winner if is_new and visible is not None else None)
 
 
 def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
@@ -221,15 +221,15 @@ def _all_stated(
 
     Returns None if any state is missing, in which case all changes are written.
     """
-    entry, sight = draft.entry(to_key(path)), draft.live(path)
+    entry, visible = draft.entry(to_key(path)), draft.live(path)
     require_put(draft, path, batch.access)
     bases = [known_by_now(draft, path, change.base) for change in changes]
     found = [
-        stated(entry, sight, base, change.state.is_stated_by)
+        stated(entry, visible, base, change.state.is_stated_by)
         for base, change in zip(bases, changes, strict=True)
     ]
     versions = [version for version in found if version is not None]
-    if sight is None or len(versions) < len(changes) or versions[-1] != sight.winner:
+    if visible is None or len(versions) < len(changes) or versions[-1] != visible.winner:
         return None
     return versions
 
@@ -244,10 +244,10 @@ def _put(
         version = create_file(draft, key, state, change.base, has_folder=has_folder)
         return Done(path, version, is_alone=True)
     entry, base = draft.entry(key), known_by_now(draft, path, change.base)
-    sight = live_versions(entry)
-    losers_before = 0 if sight is None else len(sight.losers)
-    if batch.refuses and (is_again or stated(entry, sight, base, state.is_stated_by) is None):
-        _refuse_unseen(batch, sight, base, path)
+    visible = live_versions(entry)
+    losers_before = 0 if visible is None else len(visible.losers)
+    if batch.refuses and (is_again or stated(entry, visible, base, state.is_stated_by) is None):
+        _refuse_unseen(batch, visible, base, path)
     conditions = Conditions(base=base, states_again=is_again)
     if isinstance(state, FileState):
         version = put_file(draft, path, state, conditions, has_folder=has_folder)
