@@ -71,9 +71,9 @@ def delete_a_part(draft: Draft, path: TreePath, entry: Entry, base: Vector | Non
     """Delete the versions that a client had seen. Return False if that is all or none."""
     if base is None:
         return False
-    sight = visible_versions(entry)
+    visible = visible_versions(entry)
     unseen = [version for version in entry.versions if not covers(base, version.dot)]
-    sides = (sight.winner, *sight.losers)
+    sides = (visible.winner, *visible.losers)
     rest = [next((v for v in unseen if is_same_state(v, side)), None) for side in sides]
     stays = [version for version in rest if version is not None]
     had_seen = any(not v.deleted and covers(base, v.dot) for v in entry.versions)
