@@ -228,27 +228,27 @@ def delete(
     ``means_folder`` is set.
     """
     check(draft, path, conditions)
-    sight = draft.live(path)
-    if is_leaf(sight) and means_folder and has_known(draft, path, access):
-        sight = None
-    if not (is_leaf(sight) or recursive) and has_known(draft, path, access):
+    visible = draft.live(path)
+    if is_leaf(visible) and means_folder and has_known(draft, path, access):
+        visible = None
+    if not (is_leaf(visible) or recursive) and has_known(draft, path, access):
         text = "is not empty; to delete all that is in it, too: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
-    keys = draft.inside(path) if recursive and not is_leaf(sight) else []
+    keys = draft.inside(path) if recursive and not is_leaf(visible) else []
     inside = within(keys, access, Op.DELETE)
-    if sight is None and not inside:
+    if visible is None and not inside:
         raise not_found_error(path)
     for one in reversed(inside):
         base = known_by_now(draft, one, bases.get(one), deletes=True) if bases else None
         delete_one(draft, one, base)
-    if sight is not None:
+    if visible is not None:
         delete_one(draft, path, known_by_now(draft, path, conditions.base, deletes=True))
-    return _kind(sight)
+    return _kind(visible)
 
 
-def _kind(sight: Visible | None) -> Kind:
+def _kind(visible: Visible | None) -> Kind:
     """Return the kind of a path. A path without an entry is an implicit folder."""
-    return Kind.DIRECTORY if sight is None else Kind(sight.winner.kind)
+    return Kind.DIRECTORY if visible is None else Kind(visible.winner.kind)
 
 
 def rename(
@@ -289,21 +289,21 @@ def move_entries(
     """Like `rename`, but also return each entry that was moved."""
     _check_ways(path, to, "moved", replaces=replaces)
     check(draft, path, conditions)
-    sight = draft.live(path)
+    visible = draft.live(path)
     inside = within(draft.inside(path), access, Op.UPDATE)
-    if sight is None and not inside:
+    if visible is None and not inside:
         raise not_found_error(path)
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
     for source, target in moved.items():
         require_move(draft, source, target, access)
-    _give_way(draft, to, _kind(sight), access, replaces=replaces)
+    _give_way(draft, to, _kind(visible), access, replaces=replaces)
     has_hidden = draft.has_inside(to_key(to))
     for source in inside if has_hidden else ():
         if draft.live(moved[source]) is not None:
             raise ConflictError(f"{moved[source]} exists already")
     _make_parents(draft, to)
     # A directory without an entry of its own has the identity 0.
-    moves = [] if sight is not None else [Move(path, to, 0, 0)]
+    moves = [] if visible is not None else [Move(path, to, 0, 0)]
     moves += [
         identity.plan_move(draft, source, here.winner, target, may_save=source == path)
         for source, target in moved.items()
@@ -314,7 +314,7 @@ def move_entries(
         if has_hidden or is_inside(following, move.source):
             # A path that was both a file and a folder is both at its new place, too.
             draft.may_collide(move.target)
-    return _kind(sight), moves
+    return _kind(visible), moves
 
 
 def _check_ways(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> None:
@@ -380,19 +380,19 @@ def copy_as(
 ) -> None:
     """Copy a file, symlink or folder to a new path; ``replaces`` and ``seen`` as for `rename`."""
     _check_ways(path, to, "copied", replaces=replaces)
-    sight, inside = _source(draft, path, access)
-    _give_way(draft, to, _kind(sight), access, replaces=replaces)
+    visible, inside = _source(draft, path, access)
+    _give_way(draft, to, _kind(visible), access, replaces=replaces)
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
 
 
 def _source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | None, list[TreePath]]:
     """Return the entry at a path and the paths below it that the client may copy."""
-    sight = draft.live(path)
+    visible = draft.live(path)
     inside = within(draft.inside(path), access, Op.READ)
-    may = access.may(path, Op.READ) or (not is_leaf(sight) and access.may_enter(path))
-    if not may or (sight is None and not inside):
+    may = access.may(path, Op.READ) or (not is_leaf(visible) and access.may_enter(path))
+    if not may or (visible is None and not inside):
         raise not_found_error(path)
-    return sight, inside
+    return visible, inside
 
 
 def _copy_all(
@@ -405,7 +405,7 @@ def _copy_all(
 ) -> list[TreePath]:
     """Copy an entry and some of those inside it; return the new paths."""
     # Read all sources first, because a copy into an ancestor may overwrite some of them.
-    sources = {one: sight.winner for one in (path, *inside) if (sight := draft.live(one))}
+    sources = {one: visible.winner for one in (path, *inside) if (visible := draft.live(one))}
     if path not in sources:
         require_put(draft, to, access)
         make_folder(draft, to)
@@ -442,16 +442,16 @@ def nothing_deleted(path: TreePath) -> NotFoundError:
 
 def _make_parents(draft: Draft, path: TreePath) -> None:
     """Make the missing folders above a path."""
-    lacking = []
+    missing_folders = []
     for folder in ancestors(path):
-        sight = draft.live(folder)
-        if sight is not None:
-            if sight.winner.kind != Kind.DIRECTORY:
-                kind = "symlink" if sight.winner.kind == Kind.SYMLINK else "file"
+        visible = draft.live(folder)
+        if visible is not None:
+            if visible.winner.kind != Kind.DIRECTORY:
+                kind = "symlink" if visible.winner.kind == Kind.SYMLINK else "file"
                 raise ConflictError(f"{folder} is a {kind}, not a folder")
             break
-        lacking.append(folder)
-    for folder in reversed(lacking):
+        missing_folders.append(folder)
+    for folder in reversed(missing_folders):
         _write_folder(draft, folder)
 
 
@@ -476,13 +476,13 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
     Versions that ``base`` does not cover remain (see `keep_rest`). None covers all versions.
     Returns the deletion, or None if another version takes the place of the deleted one.
     """
-    entry, sight = draft.entry(to_key(path)), draft.live(path)
-    if entry is None or sight is None:
+    entry, visible = draft.entry(to_key(path)), draft.live(path)
+    if entry is None or visible is None:
         raise not_found_error(path)
     if is_gone(draft, path, entry, base) or delete_a_part(draft, path, entry, base):
         return None
     version = edited(entry, base)
-    gone = version or sight.winner
+    gone = version or visible.winner
     # A version that the client had not seen stays, in conflict with the deletion.
     was_seen = base is None or version is not None or base == entry.context
     state = state_of(gone, deleted=True, base=gone.content.hash if was_seen else b"")
@@ -491,8 +491,8 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
 
 def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     source, target = move.source, move.target
-    entry, sight = draft.entry(to_key(source)), draft.live(source)
-    if entry is None or sight is None:
+    entry, visible = draft.entry(to_key(source)), draft.live(source)
+    if entry is None or visible is None:
         return
     there = draft.entry(to_key(target))
     context = there.context if there is not None else ()
@@ -500,11 +500,11 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         context = known_by_now(draft, target, seen) or ()
     saved = visible_versions(there).winner if there is not None and move.is_save else None
     # All get the same context, so that versions in conflict stay in conflict.
-    for version in sorted((sight.winner, *sight.losers), key=lambda version: version.rank):
+    for version in sorted((visible.winner, *visible.losers), key=lambda version: version.rank):
         is_same = version.created == move.source_created
         created = move.target_created if is_same else version.created
         # Without a base, an emptied version would count as a new file, and leave the conflict.
-        is_emptied = bool(sight.losers) and version.content.hash == NO_BYTES
+        is_emptied = bool(visible.losers) and version.content.hash == NO_BYTES
         state = state_of(version, base=NO_BYTES if is_emptied else b"", created=created)
         draft.write(target, state if saved is None else _with_mode_of(saved, state), context)
     delete_one(draft, source, None)
@@ -544,10 +544,10 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     entry = view.entry(to_key(path))
     deleted = last_of(entry) if entry is not None and live_versions(entry) is None else None
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
-    sight = view.sight(path)
+    visible = view.sight(path)
     times = [version.updated for _, version in _inside(view, path)]
-    if sight is not None:
-        times = [when for when in times if when < sight.winner.created]
+    if visible is not None:
+        times = [when for when in times if when < visible.winner.created]
     last = own[0][1].updated if own else max(times, default=0)
     first = series_start(last, times)
     inside = (one for one in _inside(view, path) if first <= one[1].updated <= last)
