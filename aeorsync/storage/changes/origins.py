@@ -66,13 +66,13 @@ def _file_moves(
     """Yield the accepted moves of files and symlinks."""
     for origin in origins:
         source = origin.source
-        sight = None if source is None else draft.live(source)
-        if source is None or sight is None or sight.losers:
+        visible = None if source is None else draft.live(source)
+        if source is None or visible is None or visible.losers:
             continue
         kind = Kind.FILE if isinstance(puts[origin.path].state, FileState) else Kind.SYMLINK
-        is_seen = sight.winner.kind == kind and covers(origin.base or (), sight.winner.dot)
+        is_seen = visible.winner.kind == kind and covers(origin.base or (), visible.winner.dot)
         if is_seen and _may_move(source, access):
-            yield identity.plan_move(draft, source, sight.winner, origin.path)
+            yield identity.plan_move(draft, source, visible.winner, origin.path)
 
 
 def _directory_moves(
@@ -91,14 +91,14 @@ def _directory_moves(
     filled = {above for put in changes.puts for above in ancestors(put.path)}
     for origin in origins:
         source, target = origin.source, origin.path
-        sight = None if source is None else draft.live(source)
-        if source is None or sight is None or is_leaf(sight) or target not in made:
+        visible = None if source is None else draft.live(source)
+        if source is None or visible is None or is_leaf(visible) or target not in made:
             continue
         if kind_of(draft.live(target)) == Kind.DIRECTORY or draft.has_inside(to_key(target)):
             continue
         is_empty = target not in filled and not draft.has_inside(to_key(source))
         if (is_empty or (source, target) in carried) and _may_move(source, changes.access):
-            yield identity.plan_move(draft, source, sight.winner, target)
+            yield identity.plan_move(draft, source, visible.winner, target)
 
 
 def _directories_of(move: Move) -> Iterator[tuple[TreePath, TreePath]]:
@@ -120,11 +120,11 @@ def _may_replace(draft: Draft, path: TreePath, access: Access) -> bool:
 
 
 def _give_identity(draft: Draft, directory: TreePath, created: int) -> None:
-    sight = draft.live(directory)
-    if sight is not None and sight.winner.created != created:
-        state = state_of(sight.winner, created=created, author=None)
+    visible = draft.live(directory)
+    if visible is not None and visible.winner.created != created:
+        state = state_of(visible.winner, created=created, author=None)
         # Versions in conflict with it stay in conflict.
-        draft.write(directory, state, sight.winner.context if sight.losers else None)
+        draft.write(directory, state, visible.winner.context if visible.losers else None)
 
 
 def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterator[Put]:
@@ -139,5 +139,5 @@ def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterato
 
 
 def _has_arrived(draft: Draft, move: Move) -> bool:
-    sight = draft.live(move.target)
-    return sight is not None and sight.winner.created == move.target_created
+    visible = draft.live(move.target)
+    return visible is not None and visible.winner.created == move.target_created
