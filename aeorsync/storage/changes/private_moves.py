@@ -85,10 +85,10 @@ def _find_moved_markers(draft: Draft, changes: Batch) -> dict[TreePath, TreePath
     if not changes.puts:
         return {}
     markers = {
-        one.path: sight.winner
+        one.path: visible.winner
         for one in changes.deletes
-        if (sight := draft.live(one.path)) is not None
-        and is_marker_type(sight.winner.media_type)
+        if (visible := draft.live(one.path)) is not None
+        and is_marker_type(visible.winner.media_type)
         and _has_keys(draft, one.path)
     }
     if not markers:
@@ -137,8 +137,8 @@ def _as_marker(put: Put) -> Put:
 
 
 def _is_marker(draft: Draft, path: TreePath) -> bool:
-    sight = draft.live(path)
-    return sight is not None and is_marker_type(sight.winner.media_type)
+    visible = draft.live(path)
+    return visible is not None and is_marker_type(visible.winner.media_type)
 
 
 def _has_keys(draft: Draft, root: TreePath) -> bool:
