@@ -36,9 +36,9 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
     `NotFoundError` if there is no conflict, or no such version.
     """
     entry = draft.entry(to_key(path))
-    sight = draft.live(path)
-    if entry is None or sight is None or not sight.losers:
-        if is_leaf(sight) and has_known(draft, path, access):
+    visible = draft.live(path)
+    if entry is None or visible is None or not visible.losers:
+        if is_leaf(visible) and has_known(draft, path, access):
             raise ConflictError(f"{path} is a file and a folder; rename or delete one of them")
         raise no_conflict(path)
     chosen = choose(path, entry, pick)
@@ -47,8 +47,8 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
 
 def choose(path: TreePath, entry: Entry, pick: str) -> Version:
     """Return the version of an entry that ``pick`` means; see `resolve`."""
-    sight = visible_versions(entry)
-    words = {"winner": sight.winner, "loser": next(iter(sight.losers), None)}
+    visible = visible_versions(entry)
+    words = {"winner": visible.winner, "loser": next(iter(visible.losers), None)}
     chosen = words.get(pick) or entry.version(pick)
     if chosen is None:
         raise NotFoundError(f"{path} has no version {pick}")
@@ -62,16 +62,16 @@ def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
     `ConflictError` if the version is the winner, and `NotFoundError` if there is no conflict or no
     such version in it.
     """
-    entry, sight = draft.entry(to_key(path)), draft.live(path)
-    if entry is None or sight is None or not sight.losers:
+    entry, visible = draft.entry(to_key(path)), draft.live(path)
+    if entry is None or visible is None or not visible.losers:
         raise no_conflict(path)
-    if sight.winner.id == version_id:
+    if visible.winner.id == version_id:
         raise ConflictError(f"{version_id} is what readers of {path} see; pick another instead")
-    given_up = next((loser for loser in sight.losers if loser.id == version_id), None)
+    given_up = next((loser for loser in visible.losers if loser.id == version_id), None)
     if given_up is None:
         raise NotFoundError(f"{path} has no version {version_id} to give up")
-    left = [loser for loser in sight.losers if loser is not given_up]
-    return keep_rest(draft, path, entry, [sight.winner, *left])
+    left = [loser for loser in visible.losers if loser is not given_up]
+    return keep_rest(draft, path, entry, [visible.winner, *left])
 
 
 def no_conflict(path: TreePath) -> NotFoundError:
@@ -114,11 +114,11 @@ def keep_both(
     copies. Raises `ConflictError` if a name is taken, or if a file was picked over a non-empty
     folder.
     """
-    entry, sight = draft.entry(to_key(path)), draft.live(path)
-    has_content = sight is not None and has_known(draft, path, access)
-    if entry is None or sight is None or not (sight.losers or (has_content and is_leaf(sight))):
+    entry, visible = draft.entry(to_key(path)), draft.live(path)
+    has_content = visible is not None and has_known(draft, path, access)
+    if entry is None or visible is None or not (visible.losers or (has_content and is_leaf(visible))):
         raise no_conflict(path)
-    stood = (sight.winner, *sight.losers)
+    stood = (visible.winner, *visible.losers)
     if has_content and pick is None:
         chosen = next(
             (one for one in stood if one.kind == Kind.DIRECTORY and not one.deleted), None
@@ -231,18 +231,18 @@ def undo(
     sides = sorted(settlement.sides, key=lambda side: side.rank)
     back = [draft.write(path, state_of(side), context, side) for side in sides]
     draft.may_collide(path)
-    sight = draft.live(path)
-    shown = back[-1] if sight is None else sight.winner
+    visible = draft.live(path)
+    shown = back[-1] if visible is None else visible.winner
     return shown, list(_delete_copies(draft, settlement, access))
 
 
 def _delete_copies(draft: Draft, settlement: ResolvedConflict, access: Access) -> Iterator[Copy]:
     """Delete the unchanged copies, and yield the others that are visible to the client."""
     for path, version_id in settlement.copies:
-        sight = draft.live(path)
-        if sight is None:
+        visible = draft.live(path)
+        if visible is None:
             continue
-        if sight.winner.id == version_id and not sight.losers and access.may(path, Op.CREATE):
+        if visible.winner.id == version_id and not visible.losers and access.may(path, Op.CREATE):
             delete_one(draft, path, None)
         elif access.may_know(path):
-            yield Copy(path, sight.winner)
+            yield Copy(path, visible.winner)
