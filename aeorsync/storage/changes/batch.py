@@ -206,7 +206,7 @@ def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
         with error_path(path):
             if path not in repeated:
                 together = [other for other in batch.puts if other.path == path]
-                repeated[path] = _all_stated(draft, batch, path, together)
+                repeated[path] = _find_matching_versions(draft, batch, path, together)
             found = repeated[path]
             if found is None:
                 yield _put(draft, batch, change, is_again=True)
@@ -214,7 +214,7 @@ def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
                 yield _done(draft, batch, path, found.pop(0), MAX_OPEN_VERSIONS)
 
 
-def _all_stated(
+def _find_matching_versions(
     draft: Draft, batch: Batch, path: TreePath, changes: Sequence[Put]
 ) -> list[Version] | None:
     """Return the existing versions that match several changes of one path, winner last.
