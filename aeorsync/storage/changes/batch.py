@@ -159,7 +159,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
         if version is None:
             left = draft.live(path)
             return Done(path, is_conflict=left is not None and bool(left.losers))
-        return _done(draft, batch, path, version, len(visible.losers))
+        return _build_result(draft, batch, path, version, len(visible.losers))
 
 
 def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> None:
@@ -211,7 +211,7 @@ def _put_all(draft: Draft, batch: Batch) -> Iterator[Done]:
             if found is None:
                 yield _put(draft, batch, change, is_again=True)
             else:
-                yield _done(draft, batch, path, found.pop(0), MAX_OPEN_VERSIONS)
+                yield _build_result(draft, batch, path, found.pop(0), MAX_OPEN_VERSIONS)
 
 
 def _find_matching_versions(
@@ -253,7 +253,7 @@ def _put(
         version = put_file(draft, path, state, conditions, has_folder=has_folder)
     else:
         version = put_link(draft, path, state, conditions)
-    return _done(draft, batch, path, version, losers_before)
+    return _build_result(draft, batch, path, version, losers_before)
 
 
 # Versions that a base does not cover
@@ -267,7 +267,7 @@ def _refuse_unseen(batch: Batch, old: Visible | None, base: Vector | None, path:
         raise _unseen(path)
 
 
-def _done(
+def _build_result(
     draft: Draft, batch: Batch, path: TreePath, version: Version, losers_before: int
 ) -> Done:
     """Return the result of a change. If ``refuses`` is set, reject a new conflict."""
