@@ -24,7 +24,7 @@ from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.conditions import Conditions, stated
+from aeorsync.storage.changes.conditions import Conditions, find_matching_version
 from aeorsync.storage.changes.keep_rest import is_gone, known_by_now
 from aeorsync.storage.changes.operations import (
     FileState,
@@ -225,7 +225,7 @@ def _find_matching_versions(
     require_put(draft, path, batch.access)
     bases = [known_by_now(draft, path, change.base) for change in changes]
     found = [
-        stated(entry, visible, base, change.state.is_stated_by)
+        find_matching_version(entry, visible, base, change.state.is_stated_by)
         for base, change in zip(bases, changes, strict=True)
     ]
     versions = [version for version in found if version is not None]
@@ -246,7 +246,7 @@ def _put(
     entry, base = draft.entry(key), known_by_now(draft, path, change.base)
     visible = live_versions(entry)
     losers_before = 0 if visible is None else len(visible.losers)
-    if batch.refuses and (is_again or stated(entry, visible, base, state.is_stated_by) is None):
+    if batch.refuses and (is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None):
         _refuse_unseen(batch, visible, base, path)
     conditions = Conditions(base=base, states_again=is_again)
     if isinstance(state, FileState):

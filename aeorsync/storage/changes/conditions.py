@@ -59,7 +59,7 @@ def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
     return entry
 
 
-def stated(
+def find_matching_version(
     entry: Entry | None, old: Visible | None, base: Vector | None, says: Callable[[Version], bool]
 ) -> Version | None:
     """Return the existing version with the state that a client writes, or None.

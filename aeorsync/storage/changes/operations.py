@@ -26,7 +26,7 @@ from aeorsync.storage.changes.conditions import (
     check,
     edited,
     edited_from,
-    stated,
+    find_matching_version,
 )
 from aeorsync.storage.changes.keep_rest import delete_a_part, is_gone, known_by_now
 from aeorsync.storage.changes.permissions import (
@@ -110,7 +110,7 @@ def put_file(
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = known_by_now(draft, path, conditions.base)
-    again = stated(entry, old, base, file.is_stated_by)
+    again = find_matching_version(entry, old, base, file.is_stated_by)
     if again is not None and not conditions.states_again:
         return again
     previous = edited(entry, base) or (old.winner if old is not None else None)
@@ -156,7 +156,7 @@ def put_link(
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
     base = known_by_now(draft, path, conditions.base)
-    again = stated(entry, old, base, link.is_stated_by)
+    again = find_matching_version(entry, old, base, link.is_stated_by)
     if again is not None and not conditions.states_again:
         return again
     previous = old.winner if old is not None else None
