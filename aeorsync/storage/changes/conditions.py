@@ -80,7 +80,7 @@ def find_matching_version(
     return None
 
 
-def edited(entry: Entry | None, base: Vector | None) -> Version | None:
+def edited_version(entry: Entry | None, base: Vector | None) -> Version | None:
     """Return the version whose context is exactly the base, if it is still there and live."""
     if entry is None or base is None:
         return None
@@ -96,7 +96,7 @@ def edited_from(entry: Entry | None, base: Vector | None) -> bytes:
         version = entry.versions[0]
         is_known = len(entry.versions) == 1 and not version.deleted
         return version.content.hash if is_known else b""
-    version_edited = edited(entry, base)
+    version_edited = edited_version(entry, base)
     if version_edited is not None:
         known = version_edited.content.hash
     else:

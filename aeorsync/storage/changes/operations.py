@@ -24,7 +24,7 @@ from aeorsync.storage.changes.conditions import (
     NO_CONDITIONS,
     Conditions,
     check,
-    edited,
+    edited_version,
     edited_from,
     find_matching_version,
 )
@@ -113,7 +113,7 @@ def put_file(
     again = find_matching_version(entry, old, base, file.is_stated_by)
     if again is not None and not conditions.states_again:
         return again
-    previous = edited(entry, base) or (old.winner if old is not None else None)
+    previous = edited_version(entry, base) or (old.winner if old is not None else None)
     previous = previous or identity.set_aside_file(draft, path)
     if not has_folder:
         _make_parents(draft, path)
@@ -481,7 +481,7 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
         raise not_found_error(path)
     if is_gone(draft, path, entry, base) or delete_a_part(draft, path, entry, base):
         return None
-    version = edited(entry, base)
+    version = edited_version(entry, base)
     gone = version or visible.winner
     # A version that the client had not seen stays, in conflict with the deletion.
     was_seen = base is None or version is not None or base == entry.context
