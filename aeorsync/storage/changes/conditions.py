@@ -88,7 +88,7 @@ def edited_version(entry: Entry | None, base: Vector | None) -> Version | None:
     return next((version for version in exact if not version.deleted), None)
 
 
-def edited_from(entry: Entry | None, base: Vector | None) -> bytes:
+def edited_content_hash(entry: Entry | None, base: Vector | None) -> bytes:
     """Return the content hash of the version that a client edited; empty when it is uncertain."""
     if entry is None:
         return b""

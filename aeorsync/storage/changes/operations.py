@@ -25,7 +25,7 @@ from aeorsync.storage.changes.conditions import (
     Conditions,
     check,
     edited_version,
-    edited_from,
+    edited_content_hash,
     find_matching_version,
 )
 from aeorsync.storage.changes.keep_rest import delete_a_part, is_gone, known_by_now
@@ -125,7 +125,7 @@ def put_file(
         executable=executable if file.executable is None else file.executable,
         mtime=_or_now(draft, file.mtime),
         created=_identity_of(draft, path, file, previous, base),
-        base=edited_from(entry, base),
+        base=edited_content_hash(entry, base),
     )
     return draft.write(path, state, base)
 
@@ -167,7 +167,7 @@ def put_link(
         target=link.target,
         mtime=_or_now(draft, link.mtime),
         created=_identity_of(draft, path, link, previous, base),
-        base=edited_from(entry, base),
+        base=edited_content_hash(entry, base),
     )
     return draft.write(path, state, base)
 
