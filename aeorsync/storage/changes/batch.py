@@ -25,7 +25,7 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
 from aeorsync.storage.changes.conditions import Conditions, find_matching_version
-from aeorsync.storage.changes.keep_rest import is_gone, known_by_now
+from aeorsync.storage.changes.keep_rest import is_gone, extend_base
 from aeorsync.storage.changes.operations import (
     FileState,
     LinkState,
@@ -141,7 +141,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
         if not batch.access.may(path, Op.DELETE):
             raise not_found_error(path)
         entry = draft.entry(to_key(path))
-        base = known_by_now(draft, path, change.base, deletes=True)
+        base = extend_base(draft, path, change.base, deletes=True)
         visible = live_versions(entry)
         if entry is None or visible is None or is_gone(draft, path, entry, base):
             # The deleted version is gone, or was replaced by one that the client has not seen.
@@ -223,7 +223,7 @@ def _find_matching_versions(
     """
     entry, visible = draft.entry(to_key(path)), draft.live(path)
     require_put(draft, path, batch.access)
-    bases = [known_by_now(draft, path, change.base) for change in changes]
+    bases = [extend_base(draft, path, change.base) for change in changes]
     found = [
         find_matching_version(entry, visible, base, change.state.is_stated_by)
         for base, change in zip(bases, changes, strict=True)
@@ -243,7 +243,7 @@ def _put(
     if key and isinstance(state, FileState) and draft.is_free(key):
         version = create_file(draft, key, state, change.base, has_folder=has_folder)
         return Done(path, version, is_alone=True)
-    entry, base = draft.entry(key), known_by_now(draft, path, change.base)
+    entry, base = draft.entry(key), extend_base(draft, path, change.base)
     visible = live_versions(entry)
     losers_before = 0 if visible is None else len(visible.losers)
     if batch.refuses and (is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None):

@@ -31,7 +31,7 @@ from aeorsync.storage.commit.given_up import former_names, is_kept, tombstone_of
 from aeorsync.storage.commit.path_state import state_of
 
 
-def known_by_now(
+def extend_base(
     draft: Draft, path: TreePath, base: Vector | None, *, deletes: bool = False
 ) -> Vector | None:
     """Return ``base`` extended by the versions that the client knows under a former id.

@@ -28,7 +28,7 @@ from aeorsync.storage.changes.conditions import (
     edited_content_hash,
     find_matching_version,
 )
-from aeorsync.storage.changes.keep_rest import delete_a_part, is_gone, known_by_now
+from aeorsync.storage.changes.keep_rest import delete_a_part, is_gone, extend_base
 from aeorsync.storage.changes.permissions import (
     has_known,
     is_taken,
@@ -109,7 +109,7 @@ def put_file(
     entry = check(draft, path, conditions)
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
-    base = known_by_now(draft, path, conditions.base)
+    base = extend_base(draft, path, conditions.base)
     again = find_matching_version(entry, old, base, file.is_stated_by)
     if again is not None and not conditions.states_again:
         return again
@@ -155,7 +155,7 @@ def put_link(
     entry = check(draft, path, conditions)
     old = live_versions(entry)
     _refuse_folder(draft, path, old)
-    base = known_by_now(draft, path, conditions.base)
+    base = extend_base(draft, path, conditions.base)
     again = find_matching_version(entry, old, base, link.is_stated_by)
     if again is not None and not conditions.states_again:
         return again
@@ -239,10 +239,10 @@ def delete(
     if visible is None and not inside:
         raise not_found_error(path)
     for one in reversed(inside):
-        base = known_by_now(draft, one, bases.get(one), deletes=True) if bases else None
+        base = extend_base(draft, one, bases.get(one), deletes=True) if bases else None
         delete_one(draft, one, base)
     if visible is not None:
-        delete_one(draft, path, known_by_now(draft, path, conditions.base, deletes=True))
+        delete_one(draft, path, extend_base(draft, path, conditions.base, deletes=True))
     return _kind(visible)
 
 
@@ -497,7 +497,7 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     there = draft.entry(to_key(target))
     context = there.context if there is not None else ()
     if seen is not None and draft.live(target) is not None:
-        context = known_by_now(draft, target, seen) or ()
+        context = extend_base(draft, target, seen) or ()
     saved = visible_versions(there).winner if there is not None and move.is_save else None
     # All get the same context, so that versions in conflict stay in conflict.
     for version in sorted((visible.winner, *visible.losers), key=lambda version: version.rank):
