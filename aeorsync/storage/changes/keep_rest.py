@@ -67,7 +67,7 @@ def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> 
     )
 
 
-def delete_a_part(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
+def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
     """Delete the versions that a client had seen. Return False if that is all or none."""
     if base is None:
         return False

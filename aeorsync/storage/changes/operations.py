@@ -28,7 +28,7 @@ from aeorsync.storage.changes.conditions import (
     edited_content_hash,
     find_matching_version,
 )
-from aeorsync.storage.changes.keep_rest import delete_a_part, is_gone, extend_base
+from aeorsync.storage.changes.keep_rest import delete_seen_versions, is_gone, extend_base
 from aeorsync.storage.changes.permissions import (
     has_known,
     is_taken,
@@ -479,7 +479,7 @@ def delete_one(draft: Draft, path: TreePath, base: Vector | None) -> Version | N
     entry, visible = draft.entry(to_key(path)), draft.live(path)
     if entry is None or visible is None:
         raise not_found_error(path)
-    if is_gone(draft, path, entry, base) or delete_a_part(draft, path, entry, base):
+    if is_gone(draft, path, entry, base) or delete_seen_versions(draft, path, entry, base):
         return None
     version = edited_version(entry, base)
     gone = version or visible.winner
