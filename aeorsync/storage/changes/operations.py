@@ -287,7 +287,7 @@ def move_entries(
     seen: Vector | None,
 ) -> tuple[Kind, list[Move]]:
     """Like `rename`, but also return each entry that was moved."""
-    _check_ways(path, to, "moved", replaces=replaces)
+    _check_source_and_destination(path, to, "moved", replaces=replaces)
     check(draft, path, conditions)
     visible = draft.live(path)
     inside = within(draft.inside(path), access, Op.UPDATE)
@@ -317,7 +317,7 @@ def move_entries(
     return _kind(visible), moves
 
 
-def _check_ways(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> None:
+def _check_source_and_destination(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> None:
     """Reject a move or copy if either path is the root or contains the other."""
     if path == to:
         raise BadRequestError("source and destination are the same")
@@ -379,7 +379,7 @@ def copy_as(
     with_contents: bool = True,
 ) -> None:
     """Copy a file, symlink or folder to a new path; ``replaces`` and ``seen`` as for `rename`."""
-    _check_ways(path, to, "copied", replaces=replaces)
+    _check_source_and_destination(path, to, "copied", replaces=replaces)
     visible, inside = _source(draft, path, access)
     _give_way(draft, to, _kind(visible), access, replaces=replaces)
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
