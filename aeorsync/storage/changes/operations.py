@@ -296,7 +296,7 @@ def move_entries(
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
     for source, target in moved.items():
         require_move(draft, source, target, access)
-    _give_way(draft, to, _kind(visible), access, replaces=replaces)
+    _clear_destination(draft, to, _kind(visible), access, replaces=replaces)
     has_hidden = draft.has_inside(to_key(to))
     for source in inside if has_hidden else ():
         if draft.live(moved[source]) is not None:
@@ -329,7 +329,7 @@ def _check_source_and_destination(path: TreePath, to: TreePath, done: str, *, re
         raise BadRequestError(f"{path} cannot replace a folder that it is in")
 
 
-def _give_way(draft: Draft, path: TreePath, kind: Kind, access: Access, *, replaces: bool) -> None:
+def _clear_destination(draft: Draft, path: TreePath, kind: Kind, access: Access, *, replaces: bool) -> None:
     """Prepare a destination for an entry of the given kind.
 
     A folder is deleted with all contents visible to the client. A file or symlink that another
@@ -381,7 +381,7 @@ def copy_as(
     """Copy a file, symlink or folder to a new path; ``replaces`` and ``seen`` as for `rename`."""
     _check_source_and_destination(path, to, "copied", replaces=replaces)
     visible, inside = _source(draft, path, access)
-    _give_way(draft, to, _kind(visible), access, replaces=replaces)
+    _clear_destination(draft, to, _kind(visible), access, replaces=replaces)
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
 
 
