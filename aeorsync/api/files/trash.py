@@ -224,7 +224,7 @@ def _last_deleted(node: Node, path: TreePath) -> Version | None:
     """Return the version that a restore would recover at a path."""
     with node.repository.view() as view:
         entry = view.entry(to_key(path))
-    return None if entry is None else operations.last_of(entry)
+    return None if entry is None else operations.last_deleted_version(entry)
 
 
 def _held_content(node: Node, path: TreePath) -> Content | None:
@@ -332,7 +332,7 @@ def _restore_all(
 def _restore_entry(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
     path, version = deleted
     entry = draft.entry(to_key(path))
-    if entry is None or draft.live(path) is not None or operations.last_of(entry) != version:
+    if entry is None or draft.live(path) is not None or operations.last_deleted_version(entry) != version:
         return False  # another client changed it meanwhile
     with suppress(ConflictError):  # a file has replaced its parent folder, or the reverse
         operations.restore(draft, path, access)

@@ -421,7 +421,7 @@ def _copy_all(
 def restore(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Version:
     """Restore the most recently deleted version of a path."""
     entry = draft.entry(to_key(path))
-    last = None if entry is None else last_of(entry)
+    last = None if entry is None else last_deleted_version(entry)
     if is_taken(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
         raise ConflictError(f"{path} exists; rename or delete it first")
     if last is None or last.is_purge:
@@ -430,7 +430,7 @@ def restore(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Versio
     return draft.write(path, state_of(last, deleted=False, base=b""))
 
 
-def last_of(entry: Entry) -> Version:
+def last_deleted_version(entry: Entry) -> Version:
     """Return the version of a deleted path that `restore` brings back."""
     return max(entry.versions, key=lambda version: version.rank)
 
@@ -542,7 +542,7 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     For an existing folder, the result is the entries deleted with its predecessor.
     """
     entry = view.entry(to_key(path))
-    deleted = last_of(entry) if entry is not None and live_versions(entry) is None else None
+    deleted = last_deleted_version(entry) if entry is not None and live_versions(entry) is None else None
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
     visible = view.sight(path)
     times = [version.updated for _, version in _inside(view, path)]
@@ -556,6 +556,6 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
 
 def _inside(view: View, path: TreePath) -> Iterator[Deleted]:
     for key, data in view.tombstones(path):
-        last = last_of(decode_entry(data))
+        last = last_deleted_version(decode_entry(data))
         if not last.is_purge:
             yield from_key(key), last

@@ -41,7 +41,7 @@ from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_en
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
 from aeorsync.remote.peer import ChunkReceiver, PeerClient
 from aeorsync.runtime.progress import quiet
-from aeorsync.storage.changes.operations import last_of, restore
+from aeorsync.storage.changes.operations import last_deleted_version, restore
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, Peeking
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
@@ -631,7 +631,7 @@ async def _undelete(run: Placed, at: int, path: str) -> None:
     entry = node.entry(to_key(parse(path)))
     if entry is None or not visible_versions(entry).winner.deleted:
         return
-    content = last_of(entry).content
+    content = last_deleted_version(entry).content
     await SnapshotTrees(node.repository, node.source).fetch_contents([content])
     if not node.repository.lacking([content])[0]:
         commit(node, lambda draft: restore(draft, parse(path)))
