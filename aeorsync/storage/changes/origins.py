@@ -47,13 +47,13 @@ def run(draft: Draft, links: moves.Links, changes: Batch, origins: Sequence[Orig
     replaced = [one.path for one in of_directories if _may_replace(draft, one.path, access)]
     # First, so that no peer gets the new files before it knows that their directory is new.
     for path in replaced:
-        _give_identity(draft, path, identity.new_identity(draft, path))
+        _set_identity(draft, path, identity.new_identity(draft, path))
     outcome = private_moves.run(
         draft, replace(changes, puts=list(_with_identities(changes, created)))
     )
     for move in moved:
         if move.target not in puts:
-            _give_identity(draft, move.target, move.target_created)
+            _set_identity(draft, move.target, move.target_created)
     moves.finish(draft, links, [move for move in moved if _has_arrived(draft, move)])
     for path in replaced:
         links.suspend_inside(draft, path, access)
@@ -119,7 +119,7 @@ def _may_replace(draft: Draft, path: TreePath, access: Access) -> bool:
     return is_directory and access.may(path, Op.DELETE) and access.may(path, Op.CREATE)
 
 
-def _give_identity(draft: Draft, directory: TreePath, created: int) -> None:
+def _set_identity(draft: Draft, directory: TreePath, created: int) -> None:
     visible = draft.live(directory)
     if visible is not None and visible.winner.created != created:
         state = state_of(visible.winner, created=created, author=None)
