@@ -53,7 +53,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import bridge
-from aeorsync.storage.changes.permissions import has_known
+from aeorsync.storage.changes.permissions import has_visible_entries
 from aeorsync.storage.changes.resolve import Copy, give_up, keep_both, no_conflict, resolve, undo
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import ResolvedConflict, find_settlement
@@ -322,7 +322,7 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
     A file and a folder with the same name are still a conflict, if the caller may know of it.
     """
     asks = call.node.repository.policies.at(path).asks
-    if not asks and not has_known(draft, path, call.caller.access):
+    if not asks and not has_visible_entries(draft, path, call.caller.access):
         raise no_conflict(path)
 
 

@@ -52,7 +52,7 @@ from aeorsync.errors import (
 )
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.permissions import has_known, is_taken, require_new
+from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_new
 from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.commit import past
 from aeorsync.storage.commit.draft import Draft
@@ -308,7 +308,7 @@ def _leaves_copies(
 
 def require_all_levels(call: Call, draft: Draft, path: TreePath) -> None:
     """Refuse to delete or move a folder that is not empty with a limited depth (RFC 4918, 9.6)."""
-    if has_known(draft, path, call.caller.access) and read_depth(call) is not None:
+    if has_visible_entries(draft, path, call.caller.access) and read_depth(call) is not None:
         raise BadRequestError(
             "a folder is deleted or moved with all that is in it, so Depth must be infinity;"
             " nothing was changed"

@@ -35,7 +35,7 @@ from aeorsync.storage.changes.operations import (
     put_file,
     put_link,
 )
-from aeorsync.storage.changes.permissions import has_known, require_new, require_put
+from aeorsync.storage.changes.permissions import has_visible_entries, require_new, require_put
 from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import live_versions
@@ -152,7 +152,7 @@ def _delete(draft: Draft, batch: Batch, change: Delete) -> Done:
         if visible.winner.kind == Kind.DIRECTORY:
             if base is not None and not covers(base, visible.winner.dot):
                 return Done(path)
-            if has_known(draft, path, batch.access):
+            if has_visible_entries(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
         _refuse_unseen(batch, visible, base, path)
         version = delete_one(draft, path, base)

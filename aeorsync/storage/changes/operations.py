@@ -30,7 +30,7 @@ from aeorsync.storage.changes.conditions import (
 )
 from aeorsync.storage.changes.keep_rest import delete_seen_versions, is_gone, extend_base
 from aeorsync.storage.changes.permissions import (
-    has_known,
+    has_visible_entries,
     is_taken,
     require_copy,
     require_move,
@@ -229,9 +229,9 @@ def delete(
     """
     check(draft, path, conditions)
     visible = draft.live(path)
-    if is_leaf(visible) and means_folder and has_known(draft, path, access):
+    if is_leaf(visible) and means_folder and has_visible_entries(draft, path, access):
         visible = None
-    if not (is_leaf(visible) or recursive) and has_known(draft, path, access):
+    if not (is_leaf(visible) or recursive) and has_visible_entries(draft, path, access):
         text = "is not empty; to delete all that is in it, too: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
     keys = draft.inside(path) if recursive and not is_leaf(visible) else []

@@ -49,11 +49,11 @@ def is_taken(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
     if draft.live(path) is not None:
         return True
     if kind == Kind.DIRECTORY:
-        return has_known(draft, path, access)
+        return has_visible_entries(draft, path, access)
     return draft.has_inside(to_key(path))
 
 
-def has_known(draft: Draft, path: TreePath, access: Access) -> bool:
+def has_visible_entries(draft: Draft, path: TreePath, access: Access) -> bool:
     """Whether any entry below a path is visible to the client."""
     if access.is_everything:
         return draft.has_inside(to_key(path))

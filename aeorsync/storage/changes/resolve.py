@@ -18,7 +18,7 @@ from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.keep_rest import keep_rest
 from aeorsync.storage.changes.operations import delete_one, make_folder, new_folder
-from aeorsync.storage.changes.permissions import has_known, is_taken, require_move
+from aeorsync.storage.changes.permissions import has_visible_entries, is_taken, require_move
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import (
     ResolvedConflict,
@@ -38,7 +38,7 @@ def resolve(draft: Draft, path: TreePath, pick: str, access: Access = EVERYTHING
     entry = draft.entry(to_key(path))
     visible = draft.live(path)
     if entry is None or visible is None or not visible.losers:
-        if is_leaf(visible) and has_known(draft, path, access):
+        if is_leaf(visible) and has_visible_entries(draft, path, access):
             raise ConflictError(f"{path} is a file and a folder; rename or delete one of them")
         raise no_conflict(path)
     chosen = choose(path, entry, pick)
@@ -115,7 +115,7 @@ def keep_both(
     folder.
     """
     entry, visible = draft.entry(to_key(path)), draft.live(path)
-    has_content = visible is not None and has_known(draft, path, access)
+    has_content = visible is not None and has_visible_entries(draft, path, access)
     if entry is None or visible is None or not (visible.losers or (has_content and is_leaf(visible))):
         raise no_conflict(path)
     stood = (visible.winner, *visible.losers)
