@@ -35,7 +35,7 @@ from aeorsync.storage.changes.permissions import (
     require_copy,
     require_move,
     require_put,
-    within,
+    permitted_paths,
 )
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, is_leaf, live_versions, state_of
@@ -235,7 +235,7 @@ def delete(
         text = "is not empty; to delete all that is in it, too: rm -r, or recursive=true"
         raise BadRequestError(f"{path} {text}")
     keys = draft.inside(path) if recursive and not is_leaf(visible) else []
-    inside = within(keys, access, Op.DELETE)
+    inside = permitted_paths(keys, access, Op.DELETE)
     if visible is None and not inside:
         raise not_found_error(path)
     for one in reversed(inside):
@@ -290,7 +290,7 @@ def move_entries(
     _check_source_and_destination(path, to, "moved", replaces=replaces)
     check(draft, path, conditions)
     visible = draft.live(path)
-    inside = within(draft.inside(path), access, Op.UPDATE)
+    inside = permitted_paths(draft.inside(path), access, Op.UPDATE)
     if visible is None and not inside:
         raise not_found_error(path)
     moved = {source: TreePath(to + source[len(path) :]) for source in (path, *inside)}
@@ -388,7 +388,7 @@ def copy_as(
 def _source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | None, list[TreePath]]:
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
-    inside = within(draft.inside(path), access, Op.READ)
+    inside = permitted_paths(draft.inside(path), access, Op.READ)
     may = access.may(path, Op.READ) or (not is_leaf(visible) and access.may_enter(path))
     if not may or (visible is None and not inside):
         raise not_found_error(path)

@@ -60,7 +60,7 @@ def has_visible_entries(draft: Draft, path: TreePath, access: Access) -> bool:
     return any(access.may_know(from_key(key)) for key in draft.inside(path))
 
 
-def within(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
+def permitted_paths(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
     """Return the paths at which the client may do ``op``, without those hidden from it."""
     chosen = []
     for path in map(from_key, keys):
