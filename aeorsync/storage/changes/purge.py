@@ -58,7 +58,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
     known = dict(seen)
     for key, entry in found:
-        see(known, (key, entry))
+        add_seen_versions(known, (key, entry))
         # Also a directory that was deleted before, or the trash would still list its name.
         if not key.startswith(OF_PATHS) and not all(one.is_purge for one in entry.versions):
             draft.write(from_key(key), nothing)
@@ -78,7 +78,7 @@ def purge_old_versions(
     current = {dot for dot, content in elsewhere.items() if content in contents}
     known = dict(seen)
     for key, entry in found:
-        see(known, (key, entry))
+        add_seen_versions(known, (key, entry))
         files = [one for one in entry.versions if is_file(key, one)]
         old = [one for one in files if one.content.hash not in contents]
         if old and not key.startswith(OF_PATHS):
@@ -130,7 +130,7 @@ def _nothing(draft: Draft) -> State:
     return replace(new_folder(draft), deleted=True, base=NO_BYTES)
 
 
-def see(seen: dict[int, int], trace: Trace) -> None:
+def add_seen_versions(seen: dict[int, int], trace: Trace) -> None:
     """Add the versions of a trace, and all that their authors had seen, to a vector.
 
     History records have their own dots. Those dots are ignored, because they may be later than an

@@ -22,7 +22,7 @@ from aeorsync.storage.changes.purge import (
     is_file,
     is_seen,
     live_contents,
-    see,
+    add_seen_versions,
     traces,
     traces_in,
 )
@@ -66,7 +66,7 @@ class _Findings:
         """Add traces; return whether a purge removes any. Versions that stay go to ``equal``."""
         is_any = False
         for key, entry in found:
-            see(self.seen, (key, entry))
+            add_seen_versions(self.seen, (key, entry))
             own = path_in_fork(key)
             for version in filter(is_content, entry.versions):
                 if not is_file(key, version):
