@@ -54,7 +54,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     The draft needs its own commit (`PlainRepository.commit`). ``seen`` covers the versions seen in
     the history of the path. Returns the vector of all versions seen.
     """
-    nothing = _nothing(draft)
+    nothing = _purged_state(draft)
     found = sorted(traces_in(draft.view, path), key=lambda trace: trace[0], reverse=True)
     known = dict(seen)
     for key, entry in found:
@@ -86,7 +86,7 @@ def purge_old_versions(
             if visible.is_live:  # writing it again replaces the overruled versions beside it
                 draft.write(from_key(key), state_of(visible.winner), again=visible.winner)
             else:
-                draft.write(from_key(key), _nothing(draft))
+                draft.write(from_key(key), _purged_state(draft))
         current.update(dot_of(key, one) for one in files if one not in old)
     return known, current
 
@@ -123,10 +123,10 @@ def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
         entry = draft.entry(key) or Entry(())
         late = late_deletions(entry)
         if late and any(one.deleted and one.node == draft.node for one in entry.versions):
-            draft.write(from_key(key), _nothing(draft), Entry(tuple(late)).context)
+            draft.write(from_key(key), _purged_state(draft), Entry(tuple(late)).context)
 
 
-def _nothing(draft: Draft) -> State:
+def _purged_state(draft: Draft) -> State:
     return replace(new_folder(draft), deleted=True, base=NO_BYTES)
 
 
