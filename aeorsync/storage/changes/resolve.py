@@ -144,7 +144,7 @@ def _save(
 ) -> Iterator[Copy]:
     if versions:
         _make_parent(draft, path)
-    taken = _Taken(draft, parent(path), access)
+    taken = _UsedNames(draft, parent(path), access)
     for number, version in enumerate(versions, 1):
         if not name:
             own = copy_name(paths.name(path), version.id, version.updated, taken)
@@ -166,7 +166,7 @@ def _make_parent(draft: Draft, path: TreePath) -> None:
         make_folder(draft, parent(path))
 
 
-class _Taken(msgspec.Struct, frozen=True):
+class _UsedNames(msgspec.Struct, frozen=True):
     """The names in a folder that may not be used for a new file."""
 
     draft: Draft
