@@ -129,7 +129,7 @@ def keep_both(
             raise ConflictError(f"{path} is a folder, too, and only that can stay")
     others = [one for one in stood if chosen is None or not is_same_state(one, chosen)]
     saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
-    copies = list(_save(draft, path, saved, name, access))
+    copies = list(_save_copies(draft, path, saved, name, access))
     state = new_folder(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
     key, version = to_key(path), draft.write(path, state)
     if len(stood) == 1:
@@ -139,7 +139,7 @@ def keep_both(
     return version, copies
 
 
-def _save(
+def _save_copies(
     draft: Draft, path: TreePath, versions: Sequence[Version], name: str, access: Access
 ) -> Iterator[Copy]:
     if versions:
