@@ -332,7 +332,11 @@ def _restore_all(
 def _restore_entry(draft: Draft, deleted: Deleted, access: rules.Access) -> bool:
     path, version = deleted
     entry = draft.entry(to_key(path))
-    if entry is None or draft.live(path) is not None or operations.last_deleted_version(entry) != version:
+    if (
+        entry is None
+        or draft.live(path) is not None
+        or operations.last_deleted_version(entry) != version
+    ):
         return False  # another client changed it meanwhile
     with suppress(ConflictError):  # a file has replaced its parent folder, or the reverse
         operations.restore(draft, path, access)

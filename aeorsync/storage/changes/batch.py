@@ -25,7 +25,7 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
 from aeorsync.storage.changes.conditions import Conditions, find_matching_version
-from aeorsync.storage.changes.keep_rest import is_gone, extend_base
+from aeorsync.storage.changes.keep_rest import extend_base, is_gone
 from aeorsync.storage.changes.operations import (
     FileState,
     LinkState,
@@ -246,7 +246,9 @@ def _put(
     entry, base = draft.entry(key), extend_base(draft, path, change.base)
     visible = live_versions(entry)
     losers_before = 0 if visible is None else len(visible.losers)
-    if batch.refuses and (is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None):
+    if batch.refuses and (
+        is_again or find_matching_version(entry, visible, base, state.is_stated_by) is None
+    ):
         _refuse_unseen(batch, visible, base, path)
     conditions = Conditions(base=base, states_again=is_again)
     if isinstance(state, FileState):

@@ -24,18 +24,18 @@ from aeorsync.storage.changes.conditions import (
     NO_CONDITIONS,
     Conditions,
     check,
-    edited_version,
     edited_content_hash,
+    edited_version,
     find_matching_version,
 )
-from aeorsync.storage.changes.keep_rest import delete_seen_versions, is_gone, extend_base
+from aeorsync.storage.changes.keep_rest import delete_seen_versions, extend_base, is_gone
 from aeorsync.storage.changes.permissions import (
     has_visible_entries,
     is_taken,
+    permitted_paths,
     require_copy,
     require_move,
     require_put,
-    permitted_paths,
 )
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, is_leaf, live_versions, state_of
@@ -317,7 +317,9 @@ def move_entries(
     return _kind(visible), moves
 
 
-def _check_source_and_destination(path: TreePath, to: TreePath, done: str, *, replaces: bool) -> None:
+def _check_source_and_destination(
+    path: TreePath, to: TreePath, done: str, *, replaces: bool
+) -> None:
     """Reject a move or copy if either path is the root or contains the other."""
     if path == to:
         raise BadRequestError("source and destination are the same")
@@ -329,7 +331,9 @@ def _check_source_and_destination(path: TreePath, to: TreePath, done: str, *, re
         raise BadRequestError(f"{path} cannot replace a folder that it is in")
 
 
-def _clear_destination(draft: Draft, path: TreePath, kind: Kind, access: Access, *, replaces: bool) -> None:
+def _clear_destination(
+    draft: Draft, path: TreePath, kind: Kind, access: Access, *, replaces: bool
+) -> None:
     """Prepare a destination for an entry of the given kind.
 
     A folder is deleted with all contents visible to the client. A file or symlink that another
@@ -542,7 +546,9 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     For an existing folder, the result is the entries deleted with its predecessor.
     """
     entry = view.entry(to_key(path))
-    deleted = last_deleted_version(entry) if entry is not None and live_versions(entry) is None else None
+    deleted = (
+        last_deleted_version(entry) if entry is not None and live_versions(entry) is None else None
+    )
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
     visible = view.sight(path)
     times = [version.updated for _, version in _inside(view, path)]

@@ -116,7 +116,11 @@ def keep_both(
     """
     entry, visible = draft.entry(to_key(path)), draft.live(path)
     has_content = visible is not None and has_visible_entries(draft, path, access)
-    if entry is None or visible is None or not (visible.losers or (has_content and is_leaf(visible))):
+    if (
+        entry is None
+        or visible is None
+        or not (visible.losers or (has_content and is_leaf(visible)))
+    ):
         raise no_conflict(path)
     stood = (visible.winner, *visible.losers)
     if has_content and pick is None:

@@ -118,7 +118,7 @@ def _draft(
     """Return depth, references and size of a file; add the pieces of its manifest to ``made``."""
     missing = [name for name in dict.fromkeys(plan.chunks) if name not in sizes]
     if missing:
-        raise lacking(plan.path, missing)
+        raise missing_chunks_error(plan.path, missing)
     references = ReferenceList(made.__setitem__)
     total = crowd = 0
     for name in plan.chunks:
@@ -138,7 +138,7 @@ def _draft(
     return depth, refs, total
 
 
-def lacking(path: str, names: Sequence[bytes]) -> BadRequestError:
+def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
     """Return the error that lists the chunks which the client has to upload first."""
     listed = [name.hex() for name in names[:_MAX_NAMED]]
     text = f"{len(names)} of its chunks are not here; send them first"
@@ -159,7 +159,7 @@ def _content(
                 return found
             found = Content(reader.hash_of(found), size, depth, refs)
         except LostChunkError as error:
-            raise lacking(plan.path, sorted(error.chunks)) from error
+            raise missing_chunks_error(plan.path, sorted(error.chunks)) from error
     if said not in (None, found.hash):
         raise refusal(plan.path, "the chunks do not add up to the content_hash")
     return found

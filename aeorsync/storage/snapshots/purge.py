@@ -16,13 +16,13 @@ from aeorsync.errors import NotFoundError
 from aeorsync.storage.changes.purge import (
     Current,
     Trace,
+    add_seen_versions,
     dot_of,
     has_any,
     is_content,
     is_file,
     is_seen,
     live_contents,
-    add_seen_versions,
     traces,
     traces_in,
 )
