@@ -58,7 +58,7 @@ def test_buffers_that_come_and_go_are_not_fetched_from_the_system_each_time() ->
 HELD = """
 import gc, sys, weakref
 from aeorsync.runtime import resources
-resources.share_arenas(), resources.keep_spare(), resources.search_seldom()
+resources.share_arenas(), resources.keep_spare(), resources.reduce_gc_frequency()
 class Cycle: pass
 one = Cycle(); one.self = one; seen = weakref.ref(one)
 held = [b"x" * 100_000 for _ in range(300)]
@@ -67,7 +67,7 @@ last = b"x" * 100_000  # what lies below it the C library cannot let go of
 del one
 held.clear()
 if sys.argv[1] == "given back":
-    resources.give_back()
+    resources.release_memory()
     assert seen() is None
 print(next(int(line.split()[1]) for line in open("/proc/self/status") if "VmRSS" in line) // 1024)
 """
