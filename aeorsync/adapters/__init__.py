@@ -1,1 +1,1 @@
-"""Lets programs that were written for other systems talk to this node; one package for each."""
+"""Adapters for programs that were written for other systems, one per system."""

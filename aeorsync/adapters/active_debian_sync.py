@@ -1,7 +1,8 @@
-"""``/api/console/cluster/``: links and exchanges as consoles of ActiveDebianSync ask for them.
+"""``/api/console/cluster/``: the cluster API that ActiveDebianSync consoles expect.
 
-It shows the same links, history and cycles as ``/sync/``, in other shapes. Refusals have the
-fields that those consoles read, beside those that all have.
+The routes expose the same peer connections, history and cycles as ``/sync/``, in a different
+format. Error responses have the fields that those consoles read, in addition to the standard
+fields.
 """
 
 import asyncio
@@ -36,7 +37,7 @@ _PORTS: Final = {"http": 80, "https": 443}
 _ROWS: Final = 50
 _NO_SUMS: Final = CycleSums()
 _begun: Final[set[asyncio.Task[TriggerReport]]] = set()
-"""Cycles that somebody asked for without waiting."""
+"""Cycles that were triggered in the background."""
 
 Handler = Callable[[Call], Awaitable[Response]]
 
@@ -46,16 +47,16 @@ routes = Routes()
 
 
 class Replication(msgspec.Struct, frozen=True, kw_only=True):
-    """The exchange that runs; all but ``running`` is empty while none does.
+    """The replication in progress. If there is none, all fields but ``running`` are empty.
 
     Attributes:
         running: Whether files are being transferred.
-        current_peer: With which node.
+        current_peer: The name of the peer.
         direction: ``pull`` or ``push``.
-        progress: Percent of the bytes.
-        current_file: The file that is transferred now.
-        start_time: When it began.
-        estimated_end: When it ends if it goes on like this.
+        progress: The percentage of bytes transferred.
+        current_file: The file being transferred.
+        start_time: The time at which the replication started.
+        estimated_end: The estimated completion time at the average rate so far.
     """
 
     running: bool = False
@@ -72,20 +73,20 @@ class Replication(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """This node and the exchange that runs.
+    """The status of this node and of the replication in progress.
 
     Attributes:
         enabled: Always true.
-        node_name: Its name.
-        port: The port that answered.
-        auth_mode: Always ``token``: nodes show tokens signed with the key of the cluster.
-        auth_token_set: Always true; the key itself is never told.
-        auto_replicate: Whether any link exchanges files by itself.
-        compression: That of all links; ``mixed`` if they differ.
-        bandwidth_limit: Highest limit of a link in KB/s; 0 if one has none.
-        peers_count: How many links there are.
+        node_name: The name of this node.
+        port: The port that served the request.
+        auth_mode: Always ``token``: nodes present tokens signed with the cluster key.
+        auth_token_set: Always true. The key itself is never returned.
+        auto_replicate: Whether any peer connection syncs automatically.
+        compression: The compression of all peer connections, or ``mixed`` if they differ.
+        bandwidth_limit: The highest limit of a peer connection in KB/s, or 0 if any is unlimited.
+        peers_count: The number of peer connections.
         oauth_enabled: Always false.
-        replication: The exchange that runs.
+        replication: The replication in progress.
     """
 
     enabled: bool = True
@@ -102,15 +103,15 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterStats(msgspec.Struct, frozen=True, kw_only=True):
-    """Sums over the exchanges of the last 30 days that did not fail.
+    """Totals for the replications of the last 30 days, excluding failed ones.
 
     Attributes:
-        total_nodes: How many links there are.
-        online_nodes: How many of them work.
-        last_replication: When the last one began.
-        active_replications: How many links transfer files now.
-        average_bandwidth: Bytes a second while files were transferred.
-        average_bandwidth_str: The same for people.
+        total_nodes: The number of peer connections.
+        online_nodes: The number of working peer connections.
+        last_replication: The start time of the latest replication.
+        active_replications: The number of peer connections that are transferring files.
+        average_bandwidth: Bytes per second while files were being transferred.
+        average_bandwidth_str: The average bandwidth in human-readable form.
     """
 
     total_nodes: int
@@ -125,19 +126,19 @@ class ClusterStats(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterNode(msgspec.Struct, frozen=True, kw_only=True):
-    """A link.
+    """A peer connection.
 
     Attributes:
-        id: Node id of the peer.
-        name: Label of the link, else name of the node, else its id.
-        address: Its host.
-        port: Its port.
-        enabled: False while a person keeps the link paused.
-        last_seen: When this node last had everything of the peer's.
-        status: ``unknown`` (it never answered), ``online``, ``offline``, ``syncing`` or ``error``.
-        last_error: What is wrong.
-        created_at: When the link was added.
-        updated_at: When it last came or went.
+        id: The node ID of the peer.
+        name: The connection's label, or else the node's name, or else its ID.
+        address: The peer's host.
+        port: The peer's port.
+        enabled: False while a user has paused the connection.
+        last_seen: The last time this node had all of the peer's changes.
+        status: ``unknown`` (never responded), ``online``, ``offline``, ``syncing`` or ``error``.
+        last_error: The current error, if any.
+        created_at: The time at which the connection was added.
+        updated_at: The last time the connection went up or down.
     """
 
     id: int
@@ -157,16 +158,16 @@ class ClusterNode(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterNodes(msgspec.Struct, frozen=True):
-    """The links by name."""
+    """The peer connections, sorted by name."""
 
     nodes: list[ClusterNode]
 
 
 class ClusterEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """A past exchange; see ``GET /sync/history``.
+    """A past replication. See ``GET /sync/history``.
 
     Attributes:
-        bandwidth: Bytes a second.
+        bandwidth: Bytes per second.
     """
 
     id: int
@@ -185,18 +186,18 @@ class ClusterEvent(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterEvents(msgspec.Struct, frozen=True):
-    """Past exchanges, newest first."""
+    """Past replications, newest first."""
 
     events: list[ClusterEvent]
 
 
 class NodeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A link to add, or to change if there is one of that name.
+    """A peer connection to add, or to update if the name already exists.
 
     Attributes:
-        name: Its label.
-        address: Host and port; the port is 6830 if it is missing, a URL can name ``https``.
-        enabled: False pauses it.
+        name: The connection's label.
+        address: Host and port. The default port is 6830. Use a URL to select ``https``.
+        enabled: False pauses the connection.
     """
 
     name: str = ""
@@ -205,16 +206,16 @@ class NodeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class NodeNameRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The link to remove."""
+    """The peer connection to remove."""
 
     name: str = ""
 
 
 class ReplicateRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """With whom to exchange files now.
+    """A request to replicate now.
 
     Attributes:
-        peer: Name of the node; empty for all.
+        peer: The name of the peer, or empty for all peers.
         direction: ``push`` or ``pull``.
     """
 
@@ -223,11 +224,11 @@ class ReplicateRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """What became of a request.
+    """The result of a request.
 
     Attributes:
-        status: ``success``; of a stop ``stopping`` or ``not_running``; of a refusal ``error``.
-        message: One sentence.
+        status: ``success`` or ``error``. A stop request returns ``stopping`` or ``not_running``.
+        message: A one-sentence description.
     """
 
     status: str
@@ -248,12 +249,12 @@ def _answers(handler: Handler) -> Handler:
     return answering
 
 
-# What there is
+# Status
 
 
 @routes.add("GET", f"{_CLUSTER}/status")
 async def show_status(call: Call) -> Json[ClusterStatus]:
-    """This node and the exchange that runs."""
+    """Return the status of this node and of the replication in progress."""
     node, peers = call.node, await peer_states(call.node)
     names = await bridge.run(node.member.names)
     kinds = {peer.compression.value for peer in peers} or {"zstd"}
@@ -295,7 +296,7 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
 
 @routes.add("GET", f"{_CLUSTER}/stats")
 async def show_stats(call: Call) -> Json[ClusterStats]:
-    """Sums of the history."""
+    """Return replication totals."""
     peers = await peer_states(call.node)
     sums = (await bridge.run(call.node.sync_stats.history.sums)).values()
     size, took_ms = sum(one.bytes for one in sums), sum(one.busy_ms for one in sums)
@@ -316,7 +317,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
 
 @routes.add("GET", f"{_CLUSTER}/nodes")
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
-    """The links by name."""
+    """List the peer connections, sorted by name."""
     sums = await bridge.run(call.node.sync_stats.history.sums)
     found = [_node(peer, sums) for peer in await peer_states(call.node)]
     return json_response(
@@ -357,13 +358,13 @@ def _status(peer: PeerState) -> str:
     return "unknown" if peer.last_sync_at is None else "offline"
 
 
-# What can be done
+# Actions
 
 
 @routes.add("POST", f"{_CLUSTER}/nodes/add", request=NodeRequest, errors=(NotFoundError,))
 @_answers
 async def add_node(call: Call) -> Json[Outcome]:
-    """Add a link, or change the one of that name."""
+    """Add a peer connection, or update the connection with that name."""
     request = await call.body(NodeRequest)
     if not (request.name and request.address):
         raise BadRequestError("Name and address are required")
@@ -379,7 +380,7 @@ async def add_node(call: Call) -> Json[Outcome]:
 @routes.add("POST", f"{_CLUSTER}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
 @_answers
 async def remove_node(call: Call) -> Json[Outcome]:
-    """Remove a link."""
+    """Remove a peer connection."""
     request = await call.body(NodeNameRequest)
     if not request.name:
         raise BadRequestError("Name is required")
@@ -398,7 +399,7 @@ async def remove_node(call: Call) -> Json[Outcome]:
 )
 @_answers
 async def replicate(call: Call) -> Json[Outcome]:
-    """Exchange files with every peer, or one, without waiting for the end."""
+    """Start replication with one peer or all peers, without waiting for completion."""
     data = await call.bytes(_MAX_BODY)
     request = call.parse(data, ReplicateRequest) if data.strip() else ReplicateRequest()
     if request.direction not in DIRECTIONS:
@@ -414,13 +415,13 @@ async def replicate(call: Call) -> Json[Outcome]:
 @routes.add("POST", f"{_CLUSTER}/stop")
 @_answers
 async def stop(call: Call) -> Json[Outcome]:
-    """Stop the exchanges that run."""
+    """Stop all replications in progress."""
     if call.node.member.stop_cycles():
         return json_response(Outcome("stopping", "Replication is stopping"))
     return json_response(Outcome("not_running", "No replication is running"))
 
 
-# What was done
+# History
 
 
 @routes.add(
@@ -436,7 +437,7 @@ async def stop(call: Call) -> Json[Outcome]:
 )
 @_answers
 async def show_history(call: Call) -> Json[ClusterEvents]:
-    """Past exchanges, newest first."""
+    """List past replications, newest first."""
     query = Query.of(call)
     links = {peer.node_id: peer.called for peer in await peer_states(call.node)}
     names = {**await bridge.run(call.node.member.names), **links}

@@ -1,21 +1,21 @@
-"""Finds the files that fit a question.
+"""Finds the files that match a search query.
 
-Files are taken in *rounds*: the latest 200 whose names fit, and the latest 200 whose texts fit,
-sorted by their scores. The next round has those that came before. So the best of a million names
-is not looked for among all, and a page costs the same wherever it is.
+Results are collected in *rounds*: the newest 200 name matches and the newest 200 content matches,
+sorted by score. The next round covers older files. A search therefore never ranks a million names,
+and every page has the same cost.
 
-What the asker may not know is left out before anything is counted. Files are in the order in which
-their paths came to be, never in that of their texts: a text may have been read long ago, for a
-file that the asker does not know.
+Files that the caller may not see are excluded before anything is counted. Files are ordered by
+when their paths were created, never by when their texts were indexed: a text may have been indexed
+long ago for a file that the caller cannot see.
 
-A *hint* tells the index where everything lies that the asker may find. It is an expression for the
-table of names that fits all that the rules allow, and some that they do not: permissions are
-checked afterwards.
+A *hint* narrows the search to the paths that the caller may find. It is an expression for the
+names table that matches everything the rules allow, and possibly more. Permissions are checked
+afterwards.
 
-    /docs/**        what is in /docs, and /docs itself
+    /docs/**        /docs and its contents
     **/*.pdf        names whose last word is "pdf"
-    **/public/**    what is in folders of that name
-    !/docs/**       nothing is known
+    **/public/**    the contents of folders with that name
+    !/docs/**       no hint
 """
 
 import sqlite3
@@ -60,18 +60,18 @@ _TEXTS: Final = """
 SELECT entries.id FROM words CROSS JOIN entries ON entries.text = words.rowid
 WHERE words MATCH :words AND entries.id < :before ORDER BY entries.id DESC
 """
-"""The index ``by_text`` has all of this, so no row is read before the order is known."""
+"""The ``by_text`` index covers this query, so no row is read before sorting."""
 _TEXTS_HINTED: Final = _TEXTS.replace(
     "ORDER", "AND +entries.id IN (SELECT rowid FROM names WHERE names MATCH :hints) ORDER"
 )
 _PATIENCE: Final = 2000
-"""Files that may not fit before texts are looked for in another way."""
+"""The number of non-matching files allowed before the next query strategy is tried."""
 _READING: Final = 100
-"""As how many of them one counts that had to be read; one that fits makes up for it."""
+"""The cost, in non-matching files, of reading a text that does not match. A match refunds it."""
 _LONG: Final = 4 << 10
-"""Bytes of a text that may be read to find out whether it fits."""
+"""The maximum stored size of a text that is read to test for a match."""
 _MOST: Final = 100
-"""Alternatives of a hint; more of them would cost more than they spare."""
+"""The maximum number of alternatives in a hint. More would cost more than they save."""
 
 FoundIn = Literal["name", "content"]
 Looks = Literal["both", "name", "content"]
@@ -79,34 +79,34 @@ LOOKS: Final[tuple[Looks, ...]] = get_args(Looks)
 
 
 class Question(msgspec.Struct, frozen=True):
-    """What is looked for."""
+    """A search query, with its scope and the caller's permissions."""
 
-    words: tuple[Word, ...]  # all of them have to occur, in the name or in the text
-    looks: Looks  # in what
-    folder: bytes  # key of the folder to look in; empty for all
-    access: Access  # what the asker may know, for `hints`
-    # Whether the asker may find a path by its `name` or by its `content`.
+    words: tuple[Word, ...]  # all must occur in the name, or all in the text
+    looks: Looks  # whether to search names, contents or both
+    folder: bytes  # key of the folder to search, or empty for the whole tree
+    access: Access  # the caller's permissions, for `hints`
+    # Whether the caller may find a path by its `name` or by its `content`.
     allows: Callable[[bytes, FoundIn], bool]
 
 
 class Place(msgspec.Struct, frozen=True, array_like=True):
-    """Where the next page goes on."""
+    """The position at which the next page of results starts."""
 
-    names: int = _FIRST  # names of entries with smaller ids are left; 0 for none
+    names: int = _FIRST  # names with smaller entry IDs remain, 0 if none
     texts: int = _FIRST  # the same for texts
-    seen: int = 0  # how many of the round were on pages before
+    seen: int = 0  # results of this round returned on earlier pages
 
 
 class Found(msgspec.Struct, frozen=True):
-    """A file that fits."""
+    """A file that matches the query."""
 
     key: bytes
-    score: float  # how well it fits, 0 to 1
-    text: int | None = None  # id of the text that fits; None if it is the name
+    score: float  # relevance, from 0 to 1
+    text: int | None = None  # ID of the matching text, or None for a name match
 
 
 class Finder:
-    """Answers one question from an open index."""
+    """Runs one query against an open index."""
 
     def __init__(self, index: sqlite3.Connection, question: Question) -> None:
         self._index = index
@@ -116,7 +116,7 @@ class Finder:
         self._hints = _all(hints(question.folder, question.access))
 
     def page(self, place: Place, limit: int) -> tuple[list[Found], Place | None]:
-        """Return some that fit, the best of a round first, and where the next page goes on."""
+        """Return a page of matches, best first within each round, and the next cursor."""
         found: list[Found] = []
         while len(found) < limit and (place.names or place.texts):
             names, after_names = self._round(self._names(place.names))
@@ -135,13 +135,13 @@ class Finder:
         return bytes(content[:HASH_SIZE])
 
     def snippet(self, found: Found) -> Snippet:
-        """Return what shows that a file fits."""
+        """Return the snippet that shows why a file matches."""
         if found.text is None:
             return name_snippet(paths.name(paths.from_key(found.key)), self._question.words)
         return text_snippet(self._text(found.text), self._in_texts)
 
     def _round(self, rows: Iterator[tuple[int, Found]]) -> tuple[list[Found], int]:
-        """Return the next files, and the id before which the following ones are; 0 for none."""
+        """Return the next round of matches, and the ID to continue below (0 at the end)."""
         part = list(islice(rows, ROUND))
         return [found for _, found in part], part[-1][0] if len(part) == ROUND else 0
 
@@ -156,10 +156,11 @@ class Finder:
                 yield number, Found(key, score)
 
     def _texts(self, before: int) -> Iterator[tuple[int, Found]]:
-        """Yield the texts that fit, the latest first.
+        """Yield the content matches, newest first.
 
-        The index finds all that have a word before it tells the latest. So these are read at once,
-        as long as most of them fit: a common word costs the same in any index.
+        The full-text index collects all texts with a word before it can return the newest. The
+        newest texts are therefore read directly for as long as most of them match, so a common
+        word costs the same in an index of any size.
         """
         if not before or self._question.looks == "name":
             return
@@ -168,7 +169,7 @@ class Finder:
         for query, patience in (
             (_LATEST_HINTED if hints else _LATEST, _PATIENCE),
             (_TEXTS, _PATIENCE if hints else inf),
-            (_TEXTS_HINTED, inf),  # last, since the index finds all that fit the hints as well
+            (_TEXTS_HINTED, inf),  # last, because it also collects all hint matches
         ):
             left, is_read = patience, ":words" not in query
             asked = {"before": before, "words": words, "hints": hints}
@@ -191,16 +192,16 @@ class Finder:
         if question.folder and not key.startswith(question.folder + b"\0"):
             return False
         if question.looks == "both" and self._name_score(key) is not None:
-            return False  # it is found by its name
+            return False  # already returned as a name match
         return question.allows(key, "content")
 
     def _fits(self, text: int) -> bool | None:
-        """Whether a text has all words; None if it is too long to be read for that."""
+        """Whether a text contains all words, or None if it is too long to check directly."""
         query = "SELECT head, length(rest) FROM texts WHERE id = ?"
         [[head, more]] = self._index.execute(query, (text,))
         if head is None:
             return False
-        # The last word may go on in the rest.
+        # The last word of the head may continue in the rest.
         if has_all(head[: head.rfind(" ") + 1], self._in_texts):
             return True
         return None if (more or 0) > _LONG else has_all(self._text(text), self._in_texts)
@@ -222,9 +223,9 @@ def _all(expressions: Iterable[str]) -> str:
 
 
 def hints(folder: bytes, access: Access) -> Iterator[str]:
-    """Yield the hints for what somebody may find in a folder.
+    """Yield the hints that describe the paths a caller may find in a folder.
 
-    ``folder`` is its key; empty for the root.
+    ``folder`` is the folder's key, or empty for the root.
     """
     if folder:
         yield f'"{in_token(folder)}"'
@@ -253,7 +254,7 @@ def _looks(rules: Rules) -> Iterator[str]:
 
 
 def _look(outline: bytes) -> str:
-    """Return the expression for paths that look so; empty if it would fit all."""
+    """Return the expression for a glob outline, or an empty string if it matches all."""
     *above, name = outline.split(b"/")
     fixed = list(takewhile(_is_fixed, above))
     tokens = [in_token(b"\0".join(fixed[1:]))] if fixed[1:] else []
@@ -266,7 +267,7 @@ def _is_fixed(name: bytes) -> bool:
 
 
 def _ways(path: str) -> Iterator[str]:
-    """Yield the expressions of a path and of the folders that lead there."""
+    """Yield the expressions for a path and its ancestors."""
     key = to_key(TreePath(path))
     while key:
         yield f'"{at_token(key)}"'

@@ -1,13 +1,12 @@
-"""Keeps the index in step with the tree, in small steps.
+"""Keeps the index in sync with the tree, in small steps.
 
-    a new index                   walk the whole tree, 1000 paths a step
+    a new index                   walk the whole tree, 1000 paths per step
     changes since the last step   read the feed
-    the feed was cut or replaced  compare the trees; if the old one is gone, walk
-    nothing of these              read the next texts, then remove what nobody has any more
+    feed truncated or replaced    compare the trees, or walk if the old tree is gone
+    otherwise                     extract the next texts, then delete unreferenced texts
 
-Each step states the present of some paths, whatever changed there, so a step that is done twice
-does no harm. Reading has no effect on the store: what is damaged or missing here is neither
-quarantined nor fetched.
+Each step records the current state of some paths, so steps are idempotent. Reading has no side
+effects on the store: damaged or missing content is neither quarantined nor fetched.
 """
 
 from collections.abc import Iterable
@@ -31,34 +30,34 @@ from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.limits import MIB
 
 STEP: Final = 1000
-"""Paths of one step."""
+"""The number of paths per step."""
 TEXTS: Final = 16
-"""Texts that are read in one step, at most."""
+"""The maximum number of texts extracted per step."""
 STEP_BYTES: Final = 4 * MIB
 """Bytes of files after which a step ends."""
 LATER_MS: Final = 3_600_000
-"""After this time, a file is looked at again whose content is not here."""
+"""The retry delay for a file whose content is not available on this node."""
 GLANCE_S: Final = 1.0
-"""Seconds of processor time that a new text gets. If it needs more, it is read again when no new
-one is left, for `HARD_S` and as long again for each MiB."""
+"""CPU seconds allowed for the first extraction of a text. A text that needs more is retried once
+no new texts remain, with `HARD_S` seconds plus the same again per MiB."""
 HARD_S: Final = 5.0
 HIDDEN: Final = b".aeordb-"
-"""Names at the root that begin like this are not listed, nor found."""
+"""Top-level names with this prefix are neither listed nor searchable."""
 
 
 class Position(msgspec.Struct, frozen=True, array_like=True):
-    """How much of the tree the index has."""
+    """The progress of indexing through the tree and its change feed."""
 
     epoch: int  # epoch of `seq`
-    seq: int  # number of the last change that was taken in
-    # Root of exactly the tree that the index has; empty if it never had one whole.
+    seq: int  # sequence number of the last indexed change
+    # Root hash of the tree that the index matches exactly, or empty if there is none.
     root: bytes = b""
-    # Key up to which the tree was walked; None once it was walked to its end.
+    # The last key walked, or None once the walk is complete.
     walked: bytes | None = None
 
 
 class Follower:
-    """Follows the tree of one node. Blocking; used by one thread at a time."""
+    """Indexes the changes to one node's tree. Blocking, and for one thread at a time."""
 
     def __init__(self, repository: Repository, worker: Worker, wall: WallClock) -> None:
         self._repository = repository
@@ -66,14 +65,14 @@ class Follower:
         self._wall = wall
         self._reader = FileReader(Peeking(repository.store))
         self.position: Position | None = None  # as of the last step
-        self.counts = Counts()  # what there is in the index, as of the last time it was counted
-        # Whether all paths and texts have been taken in once, since the start.
+        self.counts = Counts()  # index totals as of the last count
+        # Whether all paths and texts have been indexed at least once since startup.
         self.was_whole = False
 
     def step(self) -> bool:
-        """Do a small part of what there is to do; return False if there is nothing."""
+        """Perform one step of indexing. Return False if no work remains."""
         self._worker.stop_if_file_is_lost()
-        # Asked each time: the process begins a new index where it finds none that it can use.
+        # Queried on every step, because the indexer replaces an unusable index with a new one.
         kept = self._worker.call("position")
         position = self._begin() if kept is None else msgspec.msgpack.decode(kept, type=Position)
         self.position = position
@@ -88,7 +87,7 @@ class Follower:
         return True
 
     def count(self) -> None:
-        """Count what there is in the index."""
+        """Refresh the index totals."""
         self.counts = msgspec.convert(self._worker.call("counts"), Counts)
 
     def _begin(self) -> Position:
@@ -96,7 +95,7 @@ class Follower:
         return Position(self._repository.epoch, self._repository.head.seq, walked=b"")
 
     def _walk(self, position: Position, after: bytes) -> None:
-        """Take in the next paths of the tree, and remove those that are gone."""
+        """Index the next paths of the tree, and remove paths that no longer exist."""
         with self._repository.view() as view:
             items = list(islice(view.walk(after=after), STEP))
         last = items[-1][0] if len(items) == STEP else None
@@ -106,7 +105,7 @@ class Follower:
         self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
     def _follow(self, position: Position) -> None:
-        """Take in the next changes of the feed."""
+        """Index the next changes from the feed."""
         with self._repository.view() as view:
             # The feed may be ahead of the head, and the view would lack what is new in it.
             number = min(STEP, view.head.seq - position.seq)
@@ -117,7 +116,7 @@ class Follower:
             self._state(view, (change.key for change in changes), (last, root))
 
     def _compare(self, position: Position) -> None:
-        """Take in what differs from the tree that the index has."""
+        """Index the differences between the indexed tree and the current tree."""
         if position.root:
             with suppress(CorruptError):  # the old tree is not kept any more
                 self._take_differences(position.root)
@@ -129,12 +128,12 @@ class Follower:
             differences = self._repository.differences(old, view.head.root)
             keys = (key for key, _, _ in differences)
             while part := list(islice(keys, STEP)):
-                # Interrupted here, the index has neither tree, and begins to walk.
+                # If interrupted here, the index matches neither tree and is walked again.
                 self._state(view, part, (-1, b""))
             self._state(view, (), (view.head.seq, view.head.root))
 
     def _state(self, view: View, keys: Iterable[bytes], reached: tuple[int, bytes]) -> None:
-        """Take in what is at some paths."""
+        """Index the current state of the given paths."""
         rows, gone = [], []
         for key in dict.fromkeys(filter(_is_found, keys)):
             data = view.live_data(key)
@@ -146,7 +145,10 @@ class Follower:
         self._worker.call("put", rows, gone, None, msgspec.msgpack.encode(position))
 
     def _read_texts(self, seq: int) -> bool:
-        """Read the next texts of an index that has all up to ``seq``; return if there were any."""
+        """Extract the next texts, given an index current to ``seq``.
+
+        Return whether any were due.
+        """
         rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS)
         wanted = msgspec.convert(rows, list[Wanted])
         read = 0
@@ -158,7 +160,7 @@ class Follower:
         return bool(wanted)
 
     def _read_text(self, wanted: Wanted, seq: int) -> int:
-        """Have one text read; return the bytes that this took, or more if it took long."""
+        """Extract one text. Return its cost in bytes, which is inflated if it was slow."""
         with self._repository.view() as view:
             sight = view.sight(paths.from_key(wanted.key))
         version = None if sight is None else sight.winner
@@ -219,5 +221,5 @@ def _kind_of(key: bytes, version: Version) -> kinds.Kind | None:
 
 
 def _text_hash(version: Version, kind: kinds.Kind) -> bytes:
-    """Return what files have in common that have one text: the same bytes, read the same way."""
+    """Return the key shared by files with identical text: content hash plus extractor kind."""
     return version.content.hash + kind.encode()

@@ -1,7 +1,7 @@
-"""Writes the index; runs in a process of its own (`search.process`).
+"""Writes the search index. Runs in a separate process (`search.process`).
 
-Each call is one small transaction. Where the reader of the tree stands is written with what it has
-read, so a call that is lost is made again.
+Each call is one small transaction. The follower's position is committed together with the data, so
+a lost call is repeated.
 """
 
 import sqlite3
@@ -20,7 +20,7 @@ from aeorsync.search.words import fold, name_tokens, spaced
 HEAD: Final = 2000
 """Characters at the beginning of a text that are read to rank it."""
 _TIDY: Final = 200
-"""Texts that are looked at in one step of `Index.tidy`."""
+"""The number of texts examined in one call of `Index.tidy`."""
 _POSITION: Final = "position"
 _NEWEST: Final = """
 SELECT id, (SELECT key FROM entries WHERE text = texts.id), hash, due FROM texts
@@ -37,7 +37,7 @@ class Index:
     """The index of one node."""
 
     def __init__(self, path: Path) -> None:
-        """Open it, or begin a new one."""
+        """Open the index, or create a new one."""
         self._db = open_writer(path)
         self._taken = bytearray()
         self._compress = zstandard.ZstdCompressor(3).compress
@@ -49,12 +49,12 @@ class Index:
                 )
 
     def position(self) -> bytes | None:
-        """Return where the reader of the tree stands; None in a new index."""
+        """Return the follower's stored position, or None for a new index."""
         row = self._db.execute("SELECT value FROM notes WHERE name = ?", (_POSITION,)).fetchone()
         return None if row is None else row[0]
 
     def counts(self) -> Counts:
-        """Count what there is."""
+        """Count the entries and texts."""
         states = dict(self._db.execute("SELECT state, count(*) FROM texts GROUP BY state"))
         [[entries]] = self._db.execute("SELECT count(*) FROM entries")
         waiting, failed = states.get(State.WAITING, 0), states.get(State.FAILED, 0)
@@ -67,11 +67,11 @@ class Index:
         span: tuple[bytes, bytes | None] | None,
         position: bytes,
     ) -> None:
-        """Take in what is at some paths now.
+        """Record the current state of some paths.
 
-        ``rows`` has the key of each, and the ``hash`` of its text if it has one; at ``gone``
-        nothing is. In ``span``, from after its first key up to its second, ``rows`` is all that is
-        there. ``position`` is where the reader of the tree stands then.
+        ``rows`` holds each path's key and, if it has a text, the text's ``hash``. ``gone`` lists
+        deleted paths. ``span`` is a key range, excluding its start and including its end, for
+        which ``rows`` is complete. ``position`` is the follower's new position.
         """
         with self._change():
             if span is not None:
@@ -84,7 +84,7 @@ class Index:
             self._db.execute("REPLACE INTO notes VALUES (?, ?)", (_POSITION, position))
 
     def wanted(self, now_ms: int, limit: int) -> list[Wanted]:
-        """Return texts that have to be read now: the newest, else those that were put off."""
+        """Return texts that are due for extraction: the newest, or else postponed texts."""
         new = self._db.execute(_NEWEST, (State.WAITING, limit)).fetchall()
         rows = new or self._db.execute(_PUT_OFF, (State.WAITING, now_ms, limit)).fetchall()
         with self._change():
@@ -93,18 +93,18 @@ class Index:
         return [Wanted(*row) for row in rows if row[1] is not None]
 
     def take(self, at: int, piece: bytes) -> None:
-        """Take the bytes of a file from an offset on, for `read`."""
+        """Buffer the bytes of a file at an offset, for `read`."""
         self._taken[at:] = piece
 
     def read(self, text: int, kind: Kind) -> None:
-        """Read the text of the file that was taken; one that cannot be read is noted as such."""
+        """Extract and index the text of the buffered file, or record the failure."""
         data, self._taken = bytes(self._taken), bytearray()
         try:
             found = read_text(kind, data)
         except MemoryError:
             self.fail(text, "it takes too much memory to read")
             return
-        except Exception as error:  # noqa: BLE001  # each library has its own, and files are many
+        except Exception as error:  # noqa: BLE001  # each library raises its own types
             self.fail(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
             return
         rest = self._compress(found[HEAD:].encode("utf-8", "replace")) if found[HEAD:] else None
@@ -119,19 +119,19 @@ class Index:
                 )
 
     def fail(self, text: int, reason: str, state: int = State.FAILED) -> None:
-        """Note that the text of a file cannot be read."""
+        """Record that the text of a file cannot be extracted."""
         with self._change():
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = ? WHERE id = ?", (state, reason[:200], text)
             )
 
     def postpone(self, text: int, due_ms: int) -> None:
-        """Read a text later, since its content is not here now, or takes long."""
+        """Postpone a text whose content is unavailable or slow to extract."""
         with self._change():
             self._db.execute("UPDATE texts SET due = ? WHERE id = ?", (due_ms, text))
 
     def tidy(self) -> bool:
-        """Remove some texts that no path has any more; return whether more are to be looked at."""
+        """Delete a batch of unreferenced texts. Return whether more may remain."""
         rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_TIDY,)).fetchall()
         with self._change():
             for [text] in rows:
@@ -174,7 +174,7 @@ class Index:
             self._db.execute("UPDATE entries SET text = ? WHERE id = ?", (text, old[0]))
 
     def _text(self, content: bytes) -> int:
-        """Return the id of the text of a content; a new one waits to be read."""
+        """Return the text ID for a content hash. A new text is queued for extraction."""
         known = self._db.execute("SELECT id FROM texts WHERE hash = ?", (content,)).fetchone()
         if known is not None:
             return int(known[0])
@@ -196,7 +196,7 @@ class Index:
             self._db.execute("INSERT OR IGNORE INTO loose VALUES (?)", (text,))
 
     def _forget(self, text: int) -> None:
-        """Remove a text if no path has it. The table of words has to be told what it had of it."""
+        """Delete a text if no path refers to it. The words table needs its tokens to do so."""
         row = self._db.execute(_UNUSED, (text,)).fetchone()
         if row is None:
             return

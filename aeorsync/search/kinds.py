@@ -23,13 +23,13 @@ Kind = Literal["text", "page", "mail", "office", "document", "sheet", "pdf"]
 KINDS: Final = get_args(Kind)
 
 MAX_PLAIN: Final = 4 * MIB
-"""Bytes that are read of a file whose beginning can be read alone."""
+"""The number of bytes read from a file whose format allows reading only the start."""
 MAX_WHOLE: Final = 64 * MIB
-"""Bytes of the largest file that is read otherwise."""
+"""The maximum size of a file that must be read in full."""
 BY_PARTS: Final = {"text", "page", "mail"}
 """Kinds of files whose beginning can be read alone."""
 HAS_GUESSES: Final = find_spec("charset_normalizer") is not None
-"""Whether code pages are guessed."""
+"""Whether code page detection is available."""
 _LIBRARIES: Final[dict[Kind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}
 _ENDINGS: Final[dict[str, Kind]] = {
     **dict.fromkeys(("htm", "html", "xhtml"), "page"),
@@ -45,7 +45,7 @@ _UNMARKED: Final = re.compile(
     "asc|ba[st]|cfg|cmd|cn?f|conf|cpp|cs|err|go|in[fi]|java|li?st|log|nfo|out|pas|php|properties"
     "|ps1|reg|rst?|sql|srt|sub|trace|vbs?"
 )
-"""Endings of texts whose media type only says that they are not in UTF-8."""
+"""Extensions of text files whose media type shows only that they are not UTF-8."""
 _TYPES: Final[dict[str, Kind]] = {
     "text/html": "page",
     "application/xhtml+xml": "page",
@@ -62,7 +62,7 @@ _TEXTS: Final = re.compile(
 
 
 def kind_of(name: str, media_type: str) -> Kind | None:
-    """Return how the text of a file is read; None if it has none."""
+    """Return the extractor kind for a file, or None if the file has no text."""
     stem, _, ending = name.lower().rpartition(".")
     if stem and ending in _ENDINGS:
         return _ENDINGS[ending]
@@ -75,7 +75,7 @@ def kind_of(name: str, media_type: str) -> Kind | None:
 
 
 def most_bytes(kind: Kind) -> int:
-    """Return how many bytes of a file are read at most."""
+    """Return the maximum number of bytes read from a file of this kind."""
     return MAX_PLAIN if kind in BY_PARTS else MAX_WHOLE
 
 

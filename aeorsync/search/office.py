@@ -35,20 +35,20 @@ _ASIDE: Final = {
     "{http://purl.org/dc/elements/1.1/}date",
     f"{_OPEN}meta:1.0}}creator-initials",
 }
-"""What OpenDocument has in the middle of a line: numbers of notes, and who commented, when."""
+"""OpenDocument elements that interrupt a line: note numbers, comment authors and dates."""
 _PICTURED: Final = {f"{_OPEN}svg-compatible:1.0}}{name}" for name in ("title", "desc")}
-"""The same for what a picture shows, which is worth finding."""
+"""Image titles and descriptions, which also interrupt a line but are indexed."""
 
 
 COMPOUND: Final = bytes.fromhex("d0cf11e0a1b11ae1")
-"""How a compound file begins."""
+"""The signature of a compound file."""
 _LAST: Final = 0xFFFFFFFA
 """Numbers of sectors and entries above this mean "no more"."""
 _ENTRY: Final = struct.Struct("<64sHBxIII36xII4x")
 """Name, its length, kind, left, right, child, first sector, size."""
 _STREAM: Final = 2
 _SMALL: Final = 4096
-"""Streams that are shorter lie in one stream together, in sectors of `_SMALL_SECTOR` bytes."""
+"""Shorter streams are packed into one stream, in sectors of `_SMALL_SECTOR` bytes."""
 _SMALL_SECTOR: Final = 64
 
 _WORD_97: Final = 0xC0
@@ -57,7 +57,7 @@ _SECOND_TABLE: Final = 0x200
 _ONE_BYTE: Final = 1 << 30
 """Is set in the offset of a piece whose characters have one byte."""
 _CODE: Final = re.compile("\x13[^\x13\x14\x15]*")
-"""The code of a field, such as the address of a link; what it shows follows."""
+"""A field's code, such as a link's URL. The field's visible text follows the code."""
 _CONTROLS: Final = {
     **dict.fromkeys(range(32), " "),
     **dict.fromkeys((0x0B, 0x0C, 0x0D), "\n"),
@@ -82,7 +82,7 @@ _UNSEEN: Final = frozenset(
     b"fonttbl colortbl stylesheet info pict objdata fldinst listtext pntext nonshppict shprslt sn"
     b" xe tc filetbl revtbl listtable".split()
 )
-"""Groups that are no text. So are all that begin with a star, except `_SEEN`."""
+"""Groups without visible text. Groups that start with a star are hidden too, except `_SEEN`."""
 _SEEN: Final = frozenset((b"footnote", b"annotation", b"shptxt"))
 _SIGNS: Final = {
     **dict.fromkeys((b"par", b"line", b"row", b"page", b"sect", b"\n", b"\r"), "\n"),
@@ -114,10 +114,10 @@ _DEEPEST: Final = 1000
 
 
 def office_text(data: bytes) -> Iterator[str]:
-    """Yield the paragraphs of an office file.
+    """Yield the paragraphs of a ZIP-based office file.
 
-    Raises `zipfile.BadZipFile` if it is none, or it is encrypted, and
-    `xml.etree.ElementTree.ParseError` if a part of it is damaged.
+    Raises `zipfile.BadZipFile` if the file is not a ZIP archive or is encrypted, and
+    `xml.etree.ElementTree.ParseError` if a part is damaged.
     """
     with ZipFile(BytesIO(data)) as archive:
         parts = [found for name in archive.namelist() if (found := _PARTS.fullmatch(name))]
@@ -127,12 +127,12 @@ def office_text(data: bytes) -> Iterator[str]:
 
 
 def _order(part: re.Match[str]) -> tuple[bool, int, bool, str]:
-    """Return what parts are sorted by: the body first, and each slide before its notes."""
+    """Return the sort key of a part: the body first, and each slide before its notes."""
     return "document" not in part[0], int(part[1] or 0), "notes" in part[0], part[0]
 
 
 def _paragraphs(file: IO[bytes]) -> Iterator[str]:
-    # ElementTree resolves no entities from outside, and expat stops those that grow.
+    # ElementTree resolves no external entities, and expat limits entity expansion.
     for _, element in iterparse(file):  # noqa: S314
         if (name := _name(element)) in _PARAGRAPHS:
             is_open = element.tag.startswith(_OPEN_TEXT)
@@ -269,12 +269,12 @@ def _slides(records: bytes) -> Iterator[str]:
 
 @dataclass(slots=True)
 class _Group:
-    """What holds up to the closing brace."""
+    """The RTF state that applies until the group's closing brace."""
 
     is_seen: bool = True  # whether its text is shown
     is_deleted: bool = False  # whether the text is a deletion that was tracked
     font: int | None = None  # number of the font; None for the usual one
-    spare: int = 1  # characters that follow a number of Unicode, for readers that do not know it
+    spare: int = 1  # fallback characters that follow a Unicode escape
 
 
 def rich_text(data: bytes) -> Iterator[str]:
@@ -293,7 +293,7 @@ def rich_text(data: bytes) -> Iterator[str]:
 
 
 def _in_utf_8(data: bytes) -> str | None:
-    """Return a text beyond ASCII that is in UTF-8: scripts write that, whatever the font is."""
+    """Decode non-ASCII UTF-8, which scripts write regardless of the font, or return None."""
     try:
         return None if data.isascii() else data.translate(None, b"\r\n").decode()
     except UnicodeDecodeError:
@@ -314,7 +314,7 @@ class _Reader:
         self._skipped = 0
 
     def end_line(self) -> str:
-        """Return the text that was collected; two numbers may be one character."""
+        """Return the collected text, with surrogate pairs combined."""
         self._say("")
         text, self.line = "".join(self.line), []
         return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
@@ -383,12 +383,12 @@ class _Reader:
                 self._pages[group.font] = _PAGES[number]
 
     def _collect(self, data: bytes) -> None:
-        """Keep bytes until they end: a character may have two, of which one is written in hex."""
+        """Buffer bytes for decoding: a two-byte character may have only one byte in hex."""
         self._bytes += data[self._skipped :]
         self._skipped = max(0, self._skipped - len(data))
 
     def _say(self, text: str) -> None:
-        """Add the bytes that were collected to the line, then a text."""
+        """Append the buffered bytes to the line, followed by ``text``."""
         if self._group.is_seen and not self._group.is_deleted:
             self.line += filter(None, (self._decoded() if self._bytes else "", text))
         self._bytes.clear()

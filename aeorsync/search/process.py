@@ -1,12 +1,12 @@
-"""Runs the index in a process of its own: ``python -m aeorsync.search.process FILE``.
+"""Runs the indexer in a separate process: ``python -m aeorsync.search.process FILE``.
 
-It does all that takes long or may go wrong: it writes the index and reads the text of files. Other
-programs go first: it gets a tenth of the time that they get. If a file makes it crash, hang or
-take too much memory, the node starts it anew (`search.worker`), and only that file is not found by
-its text.
+The indexer does the slow and risky work: writing the index and extracting text. It runs at low
+priority, with a tenth of the CPU share of other programs. If a file makes it crash, hang or exceed
+its memory limit, the node restarts it (`search.worker`), and only that file's content is
+unsearchable.
 
-    call      length (u32)  msgpack [name of a method of Index, [argument, ...], seconds]
-    answer    length (u32)  msgpack [result, error]
+    request   length (u32)  msgpack [name of a method of Index, [argument, ...], seconds]
+    response  length (u32)  msgpack [result, error]
 """
 
 import os
@@ -27,17 +27,18 @@ from aeorsync.search.worker import LENGTH, frame
 from aeorsync.wire.limits import GIB
 
 MEMORY: Final = GIB
-"""Bytes of memory that the process may take."""
+"""The memory limit of the process, in bytes."""
 NICE: Final = 10
-"""Gives a tenth of the time of other programs. The least would be none on a busy machine, where
-people search, too; and while clients write, the node hardly calls (`search.search.BUSY`)."""
+"""Gives a tenth of the CPU share of other programs. The lowest priority would starve the indexer
+on a busy machine, where users also search. While clients write, the node rarely calls the indexer
+anyway (`search.search.BUSY`)."""
 
 
 def main() -> None:
-    """Answer calls until there are no more."""
+    """Serve requests until the input is closed."""
     _take_little()
     path = Path(sys.argv[1])
-    # What a library prints goes nowhere, instead of between the answers.
+    # Redirect stdout, so that output from libraries cannot corrupt the responses.
     answers = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     try:
@@ -50,8 +51,8 @@ def main() -> None:
 
 
 def _take_little() -> None:
-    """Set limits, and let other programs go first; what the system refuses is done without."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node hears Ctrl-C, and ends this process
+    """Set resource limits and lower the priority, as far as the system allows."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node handles Ctrl-C and stops this process
     lower_limit(resource.RLIMIT_AS, MEMORY)
     lower_limit(resource.RLIMIT_CORE, 0)
     with suppress(OSError):  # a service may forbid it

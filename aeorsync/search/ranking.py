@@ -1,10 +1,10 @@
-"""Judges how well something fits a question, and cuts out the place that shows it.
+"""Scores search matches and builds their snippets.
 
-A score is 0 to 1, and depends on nothing but the question and the file itself. So it tells nobody
-anything about other files.
+A score ranges from 0 to 1 and depends only on the query and the file itself, so it reveals nothing
+about other files.
 
-    name    whole words count most, then beginnings of words, then other parts
-    text    how often the words occur near its beginning
+    name    whole words count most, then word prefixes, then other substrings
+    text    how often the words occur near the start
 """
 
 import re
@@ -16,21 +16,21 @@ import msgspec
 from aeorsync.search.words import Word, fold, fold_name, plain
 
 LONGEST: Final = 200
-"""Characters of a snippet."""
+"""The maximum length of a snippet, in characters."""
 _BEFORE: Final = 50
-"""Characters of it before the first match, at most."""
+"""The maximum number of characters before the first match."""
 _SLICE: Final = 20_000
 """Characters that are searched at a time."""
 _OVERLAP: Final = 1000
 _RAW: Final = 5 * LONGEST
-"""Characters of which a snippet is made, by leaving out blanks that follow one another."""
+"""The number of source characters for a snippet, before whitespace is collapsed."""
 _PART, _START, _WHOLE = 0.4, 0.7, 1.0
 _TEXT: Final = 0.75
-"""What the best text is worth, beside a name."""
+"""The maximum score of a content match, relative to a name match."""
 
 
 class Snippet(msgspec.Struct, frozen=True):
-    """A short part of a text, and where in it the words are.
+    """A short excerpt of a text, with the positions of the matching words.
 
     Attributes:
         text: At most 200 characters, on one line.
@@ -101,7 +101,7 @@ def _on_one_line(text: str) -> str:
 
 
 def _places(folded: str, patterns: Sequence[re.Pattern[str]]) -> list[list[int]]:
-    """Return where the patterns match, without places that overlap."""
+    """Return the start and length of each match, with overlapping matches merged."""
     spans = sorted(match.span() for pattern in patterns for match in pattern.finditer(folded))
     joined: list[list[int]] = []
     for start, end in spans:

@@ -1,7 +1,7 @@
-"""The search of one node: begins the index when somebody first looks for something.
+"""The search service of a node. The first search creates the index.
 
-From then on the index follows the tree, after restarts as well. While clients write, the node
-mostly pauses between the steps, so that writes are as fast as before.
+The index then tracks the tree, including after restarts. While clients write, the node pauses
+between indexing steps so that writes are not slowed down.
 """
 
 import asyncio
@@ -28,26 +28,26 @@ from aeorsync.storage.repository import Repository
 T = TypeVar("T")
 
 PATIENCE_S: Final = 0.3
-"""Seconds that a search waits for the index to learn of the last changes."""
+"""Seconds that a search waits for the latest changes to be indexed."""
 FIRST_S: Final = 2.0
-"""The same for the first search, which begins the index: all of a small tree is found at once."""
+"""The wait for the first search, which creates the index. It suffices to index a small tree."""
 BUSY: Final = 50.0
-"""How much longer than a step the node pauses after it while clients write much."""
+"""The pause after a step under heavy write load, as a multiple of the step's duration."""
 _CALM: Final = 20
-"""Changes a second that are not much."""
+"""The highest rate of changes per second that counts as light load."""
 _LONGEST_PAUSE_S: Final = 5.0
 _COUNT_S: Final = 1.0
 _REST_S: Final = 60.0
-"""Seconds without a change after which the process of the index ends."""
+"""Seconds without a change after which the indexer process is stopped."""
 _NAMED: Final = 100
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """A file whose text cannot be read.
+    """A file whose text cannot be extracted.
 
     Attributes:
-        path: Its path.
-        reason: Why, as the program says that failed.
+        path: The path of the file.
+        reason: The error reported by the extractor.
     """
 
     path: TreePath
@@ -55,18 +55,18 @@ class Failure(msgspec.Struct, frozen=True):
 
 
 class SearchState(msgspec.Struct, frozen=True):
-    """How the index for `GET /search` stands.
+    """The status of the index used by `GET /search`.
 
     Attributes:
-        state: ``waiting`` until somebody searches, then ``behind`` or ``ready``.
-        indexed: Part of the files that can be found, 0 to 1.
-        bytes: What the index takes on the disk.
-        files: Files, folders and symlinks that can be found by name.
-        texts: Files with a text, equal ones counted once.
-        unread: Those whose text cannot be read.
-        failures: The first 100 paths of these.
-        missing: What is not read since a library is not installed: ``aeorsync[search]`` has all.
-        problem: Why the process of the index does not run; null while all is well.
+        state: ``waiting`` until the first search, then ``behind`` or ``ready``.
+        indexed: The fraction of files that are searchable, from 0 to 1.
+        bytes: The size of the index on disk.
+        files: The number of files, folders and symlinks that are searchable by name.
+        texts: The number of files with text, counting identical files once.
+        unread: The number of texts that cannot be extracted.
+        failures: The first 100 paths whose text cannot be extracted.
+        missing: Formats skipped because a library is missing. ``aeorsync[search]`` installs all.
+        problem: The reason why the indexer process is not running, or null if there is no problem.
     """
 
     state: Literal["waiting", "behind", "ready"]
@@ -81,12 +81,12 @@ class SearchState(msgspec.Struct, frozen=True):
 
 
 class Search:
-    """Finds files of one node. Belongs to one event loop."""
+    """Searches the files of one node. Use it from a single event loop."""
 
     def __init__(
         self, repository: Repository, bus: Bus[Committed], wall: WallClock, folder: Path
     ) -> None:
-        """Begin nothing yet."""
+        """Initialize the service without starting the indexer."""
         self._repository = repository
         self._bus = bus
         self._wall = wall
@@ -97,12 +97,12 @@ class Search:
         self._news: Listener[Committed] | None = None
         self._stepped = asyncio.Condition()
         self._whole = -1
-        """Number of the last change up to which nothing is left to do."""
+        """Sequence number of the last change that is fully indexed."""
         self._counted = 0.0
         self._problem: str | None = None
 
     async def run(self) -> None:
-        """Keep the index in step with the tree, once somebody wants it."""
+        """Keep the index in sync with the tree, starting with the first search."""
         if not await bridge.run(self._path.exists):
             await self._wanted.wait()
         with self._bus.listen(1) as self._news:
@@ -111,19 +111,19 @@ class Search:
                     await self._rest(self._news)
 
     def close(self) -> None:
-        """End the work, also in the middle of a step."""
+        """Stop indexing, even in the middle of a step."""
         self._worker.close()
 
     async def prepare(self) -> None:
-        """Begin the index if there is none, and wait a moment for the last changes.
+        """Create the index if necessary, and wait briefly for the latest changes.
 
-        Raises `UnavailableError` if its process does not run, so nothing would be found.
+        Raises `UnavailableError` if the indexer is not running and nothing is indexed.
         """
         patience = PATIENCE_S
         if not await bridge.run(self._path.exists):
             patience, self._whole = FIRST_S, -1
             self._wanted.set()
-            if self._news is not None:  # somebody removed the file
+            if self._news is not None:  # the index file was deleted
                 self._news.wake()
         seq = self._repository.head.seq
         with suppress(TimeoutError):
@@ -133,9 +133,9 @@ class Search:
             raise UnavailableError(f"the index of the search does not run: {self._problem}")
 
     def read(self, work: Callable[[sqlite3.Connection], T]) -> T | None:
-        """Read from the index; None if it is just being begun. Blocking.
+        """Read from the index, or return None if it is still being created. Blocking.
 
-        Raises `UnavailableError` if it cannot be read; one that is damaged is removed.
+        Raises `UnavailableError` if the index is unreadable. A damaged index is deleted.
         """
         try:
             with database.reading(self._path) as index:
@@ -151,7 +151,7 @@ class Search:
 
     @property
     def indexed(self) -> float:
-        """Part of the files that can be found, 0 to 1; 1 only if nothing is left to do."""
+        """The fraction of files that are searchable. It is 1 only if no work remains."""
         if self._whole >= self._repository.head.seq:
             return 1.0
         with self._repository.view() as view:
@@ -161,11 +161,11 @@ class Search:
 
     @property
     def was_whole(self) -> bool:
-        """Whether the index has had all paths and texts once."""
+        """Whether all paths and texts have been indexed at least once."""
         return self._follower.was_whole
 
     def state(self) -> SearchState:
-        """Tell how the index stands. Blocking."""
+        """Return the status of the index. Blocking."""
         counts, failures = self._follower.counts, None
         with suppress(UnavailableError):
             failures = self.read(_failures)
@@ -186,7 +186,7 @@ class Search:
     async def _step(self) -> bool:
         """Do one step, then pause; return whether there is more to do."""
         if not self._repository.store.room.spare():
-            # Files go first, and an index that is removed for them frees no room while it is open.
+            # Files take priority. Deleting the index frees no space while the index is open.
             await bridge.run(self._worker.stop)
             await asyncio.sleep(_REST_S)
             return True
@@ -218,7 +218,7 @@ class Search:
         return goes_on
 
     async def _rest(self, news: Listener[Committed]) -> None:
-        """Wait until something changes, or a file that was not here may be."""
+        """Wait for a change, or until postponed files are due for a retry."""
         for pause in (_REST_S, LATER_MS / 1000):
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):

@@ -1,10 +1,10 @@
-"""Turns names, texts and questions into words, in the same way for all scripts.
+"""Tokenizes names, texts and queries, in the same way for all scripts.
 
-`fold` gives each character the one that it counts as: a letter without its case and accents, or a
-space. A folded text is as long as before, so a place in it is the same place in the text.
+`fold` maps each character to a letter without case and accents, or to a space. Folding preserves
+length, so offsets in the folded text are valid in the original.
 
-Chinese, Japanese, Thai and others write no spaces between words. There each character is a word of
-its own, and a word of a question is a row of them.
+Chinese, Japanese, Thai and other scripts have no spaces between words. In those scripts each
+character is a token, and a query word is a sequence of tokens.
 """
 
 import re
@@ -20,30 +20,30 @@ from blake3 import blake3
 from aeorsync.errors import BadRequestError
 
 MAX_QUESTION: Final = 1000
-"""Characters of a question."""
+"""The maximum length of a query, in characters."""
 MAX_WORDS: Final = 32
 _PIECE: Final = 256
-"""Characters that are brought into their usual form at a time; no name is longer."""
+"""The number of characters normalized at a time. No name is longer."""
 _MARKS: Final = 32
-"""Marks that a letter has at most."""
+"""The maximum number of combining marks on a letter."""
 _GAPS: Final = "PZCS"
-"""Categories of characters that part words: punctuation, spaces, control characters, signs."""
+"""Unicode categories that separate words: punctuation, spaces, control characters, symbols."""
 _UNSPACED: Final = (
     "\u0e00-\u0fff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u3400-\u9fff\uac00-\ud7af\uf900-\ufaff"
     "\U0001f000-\U0001faff\U00020000-\U0003ffff"
 )
-"""Characters that are words of their own: those of scripts without spaces, and pictures."""
+"""Characters that are tokens by themselves: scripts without spaces, and emoji."""
 _ALONE: Final = re.compile(f"[{_UNSPACED}]")
 _SIGNS: Final = re.compile(rb"[^0-9a-z\0\x80-\xff]+")
 _OPEN: Final = re.compile(rb"[\0\x80-\xff]+")
 _ASIDE: Final = dict.fromkeys((0xAD, 0x200B, 0x200C, 0x200D, 0x2060, 0xFE0F, 0xFEFF, 0xFFFE))
-"""Characters that nobody sees."""
+"""Invisible characters."""
 _ACCENTS: Final = re.compile(
     "[\u0300-\u036f\u0591-\u05bd\u05bf\u05c1\u05c2\u05c4\u05c5\u05c7\u0640\u064b-\u065f\u0670]"
 )
 """Accents, vowel signs of Hebrew and Arabic, and the stroke that lengthens Arabic words."""
 _STROKES: Final = dict(zip("łøđħŧı", "lodhti", strict=True))
-"""Letters with a stroke or without a dot, which Unicode does not take apart."""
+"""Letters with a stroke or without a dot, which Unicode does not decompose."""
 _PAIRS: Final = {"ß": "ss", "æ": "ae", "œ": "oe"}
 """Letters that count as two."""
 _SPELLINGS: Final = {
@@ -56,12 +56,12 @@ _PAIR_OR_HALF: Final = re.compile(
     f"{_PAIR.pattern}|[{''.join(pair[0] for pair in _PAIRS.values())}]\\Z"
 )
 _QUOTES: Final = dict.fromkeys(map(ord, "\u201c\u201d\u201e\u201f\xab\xbb"), '"')
-"""Quotes that phones write."""
+"""Typographic quotes, as phone keyboards insert them."""
 _PARTS: Final = re.compile(r'"([^"]*)(?:"|\Z)|([^\s"]+)')
 
 
 class _Folding(dict[int, int]):
-    """What each character counts as; found out when it first comes."""
+    """A lazily filled translation table from characters to their folded forms."""
 
     def __missing__(self, code: int) -> int:
         self[code] = found = ord(_folded(chr(code)))
@@ -72,7 +72,7 @@ def _folded(char: str) -> str:
     base = _ACCENTS.sub("", unicodedata.normalize("NFD", char))
     letter = base if len(base) == 1 else char
     kind = unicodedata.category(letter)[0]
-    if kind in _GAPS and not (kind == "S" and _ALONE.match(letter)):  # pictures are words
+    if kind in _GAPS and not (kind == "S" and _ALONE.match(letter)):  # emoji are words
         return " "
     small = next((one for one in (letter.casefold(), letter.lower()) if len(one) == 1), letter)
     return _STROKES.get(small, small)
@@ -82,10 +82,10 @@ _FOLDING: Final = _Folding()
 
 
 def plain(text: str) -> str:
-    """Return a text with the usual form of each character.
+    """Return a text in Unicode normal form NFKC.
 
-    What nobody sees is left out, and so are accents that are no part of a character: those of
-    Russian dictionaries, or the vowels of Arabic.
+    Invisible characters are removed. So are accents that do not compose with a letter, such as
+    Russian stress marks and Arabic vowel signs.
     """
     if text.isascii():
         return text
@@ -94,7 +94,7 @@ def plain(text: str) -> str:
 
 
 def _pieces(text: str) -> Iterator[str]:
-    """Cut a text between letters: to sort a row of marks takes the square of its length."""
+    """Split a text between letters, because sorting a run of marks takes quadratic time."""
     start = 0
     while start < len(text):
         stop, last = start + _PIECE, min(len(text), start + _PIECE + _MARKS)
@@ -111,12 +111,12 @@ def _is_joined(char: str) -> bool:
 
 
 def fold(text: str) -> str:
-    """Return what the characters of a `plain` text count as; it stays as long as it is."""
+    """Fold the case and accents of a `plain` text, preserving its length."""
     return text.translate(_FOLDING)
 
 
 def spaced(folded: str) -> str:
-    """Return a folded text as the index has it: with spaces around all words."""
+    """Return a folded text in its indexed form, with spaces around all words."""
     return folded if folded.isascii() else _ALONE.sub(r" \g<0> ", _paired(folded))
 
 
@@ -133,9 +133,9 @@ def fold_name(name: str) -> str:
 
 
 def name_tokens(key: bytes) -> str:
-    """Return what the index has of a path: parts of its name, and where it is.
+    """Return the index tokens of a path: n-grams of its name, and location tokens.
 
-    The parts are all runs of two and three characters, with ``_`` for the spaces around words.
+    The n-grams are all runs of two and three characters, with ``_`` for the spaces around words.
     """
     above, _, name = key.rpartition(b"\0")
     folded = fold_name(name.decode())
@@ -146,9 +146,9 @@ def name_tokens(key: bytes) -> str:
 
 
 def part_tokens(outline: bytes) -> set[str]:
-    """Return parts that all names have which look so; a NUL stands for what is not fixed.
+    """Return n-grams shared by all names that match an outline, in which NUL is a wildcard.
 
-    Letters beyond ASCII count as not fixed, since what they count as depends on their neighbours.
+    Non-ASCII letters count as wildcards, because their folded form depends on adjacent characters.
     """
     text = _SIGNS.sub(b"_", b"_%b_" % outline.lower())
     parts = [part.decode() for part in _OPEN.split(text) if len(part) > 1]
@@ -157,7 +157,7 @@ def part_tokens(outline: bytes) -> set[str]:
 
 @lru_cache(maxsize=1024)
 def _folders(key: bytes) -> tuple[str, ...]:
-    """Return the tokens of a folder and of those above it, for what is in it."""
+    """Return the location tokens for the contents of a folder, including its ancestors."""
     names = key.split(b"\0") if key else []
     places = [in_token(b"\0".join(names[:count])) for count in range(1, len(names) + 1)]
     return (*places, *dict.fromkeys(map(under_token, names)))
@@ -179,26 +179,26 @@ def at_token(key: bytes) -> str:
 
 
 class Word(msgspec.Struct, frozen=True):
-    """Something that has to occur."""
+    """A search term that must occur in a result."""
 
     text: str  # folded, with one space between words
-    # A `word` and a `start` may be any part of a name; of a text, one is a whole word and the
-    # other begins one. A `phrase` consists of whole words in both.
+    # A `word` or `start` matches any substring of a name. In a text, a `word` matches a whole word
+    # and a `start` matches a prefix. A `phrase` matches whole words in both.
     form: Literal["word", "start", "phrase"] = "word"
 
     def name_query(self) -> str:
-        """Return the expression that finds names which may have it; `in_names` tells."""
+        """Return the index expression for candidate names, which `in_names` then verifies."""
         text = self.text.replace(" ", "_")
         text = f"{'_' * self._begins_name}{text}{'_' * self._ends_name}"
-        # Of one word, parts that lie side by side are enough: names are compared afterwards. Of
-        # several, the others tell that they follow one another.
+        # For a single word, non-overlapping n-grams suffice because names are verified afterwards.
+        # For several words, overlapping n-grams check that the words are adjacent.
         step = 1 if "_" in text else 3
         starts = range(0, len(text) - 2, step)
         parts = {text[at : at + 3]: None for at in starts} | {text[-3:]: None}
         return " AND ".join(f'"{part}"' for part in parts)
 
     def text_query(self) -> str:
-        """Return the expression that finds texts which have it."""
+        """Return the index expression for texts that contain the term."""
         return f'"{spaced(self.text)}"{" *" if self.form == "start" else ""}'
 
     def in_names(self) -> re.Pattern[str]:
@@ -223,10 +223,10 @@ class Word(msgspec.Struct, frozen=True):
 
 
 def _pattern(words: Sequence[str], close: str, *, begins: bool, ends: bool) -> re.Pattern[str]:
-    """Return the pattern of words that follow one another; ``close`` parts those without spaces.
+    """Return a pattern for consecutive words. ``close`` separates words of unspaced scripts.
 
-    What may stand before the first one is judged behind its first letters: a search for plain
-    letters is ten times as fast.
+    The leading word boundary is checked by a lookbehind after the first letters, because a search
+    for a literal prefix is ten times faster.
     """
     spelt = [_PAIR.sub(_spellings, word) for word in words]
     if not ends:
@@ -246,11 +246,11 @@ def _spellings(found: re.Match[str]) -> str:
 
 
 def parse_question(text: str) -> tuple[Word, ...]:
-    """Return the words that somebody looks for: ``annual "profit and loss" 20*``.
+    """Parse a query such as ``annual "profit and loss" 20*`` into search terms.
 
-    Quotes and a star at the end of a word have a meaning; all else is text.
+    Quotes and a trailing star are operators. Everything else is text.
 
-    Raises `BadRequestError` if it is too long, or has no letter and no digit.
+    Raises `BadRequestError` if the query is too long or has no letter or digit.
     """
     if len(text) > MAX_QUESTION:
         raise BadRequestError(f"q has more than {MAX_QUESTION} characters")

@@ -1,4 +1,4 @@
-"""Starts the process of the index when it is needed, and calls it."""
+"""Starts the indexer process on demand and sends requests to it."""
 
 import os
 import select
@@ -15,7 +15,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import SystemClock
 
 PATIENCE_S: Final = 600.0
-"""Seconds that one call may take, however busy the machine is."""
+"""The wall-clock timeout of one call, in seconds."""
 WORK_S: Final = 30.0
 """Seconds of processor time for one call; on a busy machine that may take minutes."""
 LENGTH: Final = 4
@@ -33,37 +33,37 @@ def frame(message: object) -> bytes:
 
 
 class LostWorkerError(UnavailableError):
-    """The process ended during a call, or had to be ended; the next call starts another."""
+    """The indexer exited or was killed during a call. The next call starts a new process."""
 
 
 class Worker:
-    """The process of one index. Safe from any thread; one call at a time."""
+    """A handle to the indexer process. Thread-safe, with one call at a time."""
 
     def __init__(self, path: Path) -> None:
-        """Start nothing yet; ``path`` is the file of the index."""
+        """Initialize the handle without starting the process. ``path`` is the index file."""
         self.path = path
         self._process: subprocess.Popen[bytes] | None = None
         self._said = -1
-        """Descriptor of what the process says of errors."""
+        """The read end of the process's stderr pipe."""
         self._has_begun = False
         self._file: tuple[int, int] | None = None
         self._lock = threading.RLock()
-        self.is_closed = False  # whether it was ended for good
+        self.is_closed = False  # whether the worker was closed permanently
 
     def call(
         self, name: str, *arguments: object, patience_s: float = PATIENCE_S, work_s: float = WORK_S
     ) -> Any:  # noqa: ANN401
-        """Call a method of `search.index.Index`, with so much time, and time of the processor.
+        """Call a method of `search.index.Index`, with a timeout and a CPU time limit.
 
-        Raises `LostWorkerError` if it crashed, or took too long, and `UnavailableError` if the
-        disk refused, and nothing was changed.
+        Raises `LostWorkerError` if the process crashed or timed out. Raises `UnavailableError`
+        after a disk error, in which case nothing was changed.
         """
         with self._lock:
             process = self._running()
             try:
                 answer = _exchange(process, frame((name, arguments, work_s)), patience_s)
             except OSError as error:
-                if isinstance(error, ConnectionError):  # it ends, and is just saying why
+                if isinstance(error, ConnectionError):  # exiting: let it write its error
                     with suppress(subprocess.TimeoutExpired):
                         process.wait(_ENDS_S)
                 had_begun, said = self._has_begun, self.stop()
@@ -78,9 +78,9 @@ class Worker:
             return result
 
     def stop(self) -> str:
-        """End the process; what it has not finished is done again.
+        """Stop the process. Unfinished work is redone later.
 
-        Returns what it said last, if it ended by itself.
+        Returns the last line of its stderr, if it exited by itself.
         """
         with self._lock:
             process, self._process = self._process, None
@@ -93,7 +93,7 @@ class Worker:
             return next((line.strip()[:_MOST_SAID] for line in lines[::-1] if line.strip()), "")
 
     def close(self) -> None:
-        """End the process for good, also during a call, which then fails."""
+        """Stop the process permanently. A call in progress fails."""
         self.is_closed = True
         while not self._lock.acquire(timeout=_MOMENT_S):
             if (process := self._process) is not None:
@@ -104,7 +104,10 @@ class Worker:
             self._lock.release()
 
     def stop_if_file_is_lost(self) -> None:
-        """End a process whose file was removed or replaced, so that the next call begins anew."""
+        """Stop the process if its index file was deleted or replaced.
+
+        The next call restarts it.
+        """
         if self._file is not None and _identity(self.path) != self._file:
             self.stop()
             self._file = None
@@ -113,11 +116,11 @@ class Worker:
         if self.is_closed:
             raise LostWorkerError("this node is shutting down")
         if self._process is None:
-            # -P: where the node was started has nothing to say about which code runs.
+            # -P keeps the working directory off the import path.
             command = [sys.executable, "-P", "-m", "aeorsync.search.process", str(self.path)]
             self._has_begun = False
             self._said, says = os.pipe()
-            os.set_blocking(says, False)  # a library that says much loses it, and goes on
+            os.set_blocking(says, False)  # drop excess output instead of blocking
             try:
                 self._process = subprocess.Popen(  # noqa: S603  # our own module
                     command,
@@ -143,9 +146,9 @@ def _identity(path: Path) -> tuple[int, int] | None:
 
 
 def _exchange(process: subprocess.Popen[bytes], message: bytes, patience_s: float) -> bytes:
-    """Send a message, and return the answer.
+    """Send a request and return the response.
 
-    Raises `OSError` if the process has ended, or does not answer in time.
+    Raises `OSError` if the process has exited or does not respond in time.
     """
     assert process.stdin is not None  # noqa: S101  # for the type checker
     assert process.stdout is not None  # noqa: S101
