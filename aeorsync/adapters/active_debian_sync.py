@@ -429,10 +429,14 @@ async def stop(call: Call) -> Json[Outcome]:
     f"{_CLUSTER}/history",
     errors=(NotFoundError,),
     parameters=(
-        Parameter("limit", {"type": "integer", "minimum": 1}, "Rows at most; 50 without."),
-        Parameter("node", {"type": "string"}, "Only with the node of this name."),
-        Parameter("direction", {"enum": list(DIRECTIONS)}, "Only this way."),
-        Parameter("status", {"enum": list(STATUSES)}, "Only those that stand so."),
+        Parameter(
+            "limit",
+            {"type": "integer", "minimum": 1},
+            "The maximum number of rows. The default is 50.",
+        ),
+        Parameter("node", {"type": "string"}, "Filter by node name."),
+        Parameter("direction", {"enum": list(DIRECTIONS)}, "Filter by direction."),
+        Parameter("status", {"enum": list(STATUSES)}, "Filter by status."),
     ),
 )
 @_answers

@@ -130,7 +130,7 @@ class Search:
             async with asyncio.timeout(patience), self._stepped:
                 await self._stepped.wait_for(lambda: self._whole >= seq or self._problem)
         if self._problem and not self._follower.counts.entries:
-            raise UnavailableError(f"the index of the search does not run: {self._problem}")
+            raise UnavailableError(f"the search indexer is not running: {self._problem}")
 
     def read(self, work: Callable[[sqlite3.Connection], T]) -> T | None:
         """Read from the index, or return None if it is still being created. Blocking.
@@ -143,11 +143,11 @@ class Search:
         except sqlite3.Error as error:
             if database.is_broken(error):
                 database.remove(self._path)
-                text = "the index of the search was damaged; search again, which makes it anew"
+                text = "the search index was damaged; search again to rebuild it"
                 raise UnavailableError(text) from error
             if self._whole < 0:
                 return None
-            raise UnavailableError(f"the index of the search cannot be read: {error}") from error
+            raise UnavailableError(f"the search index cannot be read: {error}") from error
 
     @property
     def indexed(self) -> float:

@@ -73,7 +73,7 @@ class Worker:
             self._has_begun = True
             result, refusal = msgspec.msgpack.decode(answer)
             if refusal is not None:
-                raise UnavailableError(f"the index of the search cannot be written: {refusal}")
+                raise UnavailableError(f"the search index cannot be written: {refusal}")
             self._file = self._file or _identity(self.path)
             return result
 
