@@ -162,8 +162,8 @@ class Follower:
     def _read_text(self, wanted: Wanted, seq: int) -> int:
         """Extract one text. Return its cost in bytes, which is inflated if it was slow."""
         with self._repository.view() as view:
-            sight = view.sight(paths.from_key(wanted.key))
-        version = None if sight is None else sight.winner
+            visible = view.sight(paths.from_key(wanted.key))
+        version = None if visible is None else visible.winner
         kind = None if version is None else _kind_of(wanted.key, version)
         if version is None or kind is None or _text_hash(version, kind) != wanted.hash:
             if view.head.seq == seq:  # else the next step finds the change in the feed
