@@ -192,7 +192,7 @@ class Search:
             return True
         began, before = self._wall.monotonic(), self._repository.head.seq
         try:
-            goes_on = await bridge.run(self._follower.step)
+            has_more = await bridge.run(self._follower.step)
         except LostWorkerError as error:
             if self._worker.is_closed:
                 return False
@@ -202,20 +202,20 @@ class Search:
             raise
         self._problem = None
         took = self._wall.monotonic() - began
-        if not goes_on or began >= self._counted + _COUNT_S:
+        if not has_more or began >= self._counted + _COUNT_S:
             await bridge.run(self._follower.count)
             self._counted = began
-        if not goes_on and self._follower.position is not None:
+        if not has_more and self._follower.position is not None:
             self._whole = self._follower.position.seq
         elif not self.was_whole:
             self._whole = -1
         async with self._stepped:
             self._stepped.notify_all()
-        if goes_on:
+        if has_more:
             changes = self._repository.head.seq - before
             is_busy = self._repository.waiting or changes > _CALM * took
             await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY) if is_busy else 0)
-        return goes_on
+        return has_more
 
     async def _rest(self, news: Listener[Committed]) -> None:
         """Wait for a change, or until postponed files are due for a retry."""
