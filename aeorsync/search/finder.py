@@ -176,7 +176,7 @@ class Finder:
             for [number] in self._index.execute(query, asked):
                 [[key, text]] = self._index.execute(_ENTRY, (number,))
                 is_open = text is not None and self._is_open(key)
-                fits = is_open and (not is_read or self._fits(text))
+                fits = is_open and (not is_read or self._text_matches(text))
                 if fits is None or left < 0:
                     break
                 before = number
@@ -195,7 +195,7 @@ class Finder:
             return False  # already returned as a name match
         return question.allows(key, "content")
 
-    def _fits(self, text: int) -> bool | None:
+    def _text_matches(self, text: int) -> bool | None:
         """Whether a text contains all words, or None if it is too long to check directly."""
         query = "SELECT head, length(rest) FROM texts WHERE id = ?"
         [[head, more]] = self._index.execute(query, (text,))
