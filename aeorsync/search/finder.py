@@ -175,7 +175,7 @@ class Finder:
             asked = {"before": before, "words": words, "hints": hints}
             for [number] in self._index.execute(query, asked):
                 [[key, text]] = self._index.execute(_ENTRY, (number,))
-                is_open = text is not None and self._is_open(key)
+                is_open = text is not None and self._is_content_candidate(key)
                 fits = is_open and (not is_read or self._text_matches(text))
                 if fits is None or left < 0:
                     break
@@ -186,7 +186,7 @@ class Finder:
             else:
                 return
 
-    def _is_open(self, key: bytes) -> bool:
+    def _is_content_candidate(self, key: bytes) -> bool:
         """Whether a file may be found by its text."""
         question = self._question
         if question.folder and not key.startswith(question.folder + b"\0"):
