@@ -113,7 +113,7 @@ class Follower:
             last = changes[-1].seq
             # The index has exactly this tree only if nothing was changed since.
             root = view.head.root if view.head.seq == last else b""
-            self._state(view, (change.key for change in changes), (last, root))
+            self._index_paths(view, (change.key for change in changes), (last, root))
 
     def _compare(self, position: Position) -> None:
         """Index the differences between the indexed tree and the current tree."""
@@ -129,10 +129,10 @@ class Follower:
             keys = (key for key, _, _ in differences)
             while part := list(islice(keys, STEP)):
                 # If interrupted here, the index matches neither tree and is walked again.
-                self._state(view, part, (-1, b""))
-            self._state(view, (), (view.head.seq, view.head.root))
+                self._index_paths(view, part, (-1, b""))
+            self._index_paths(view, (), (view.head.seq, view.head.root))
 
-    def _state(self, view: View, keys: Iterable[bytes], reached: tuple[int, bytes]) -> None:
+    def _index_paths(self, view: View, keys: Iterable[bytes], reached: tuple[int, bytes]) -> None:
         """Index the current state of the given paths."""
         rows, gone = [], []
         for key in dict.fromkeys(filter(_is_found, keys)):
