@@ -41,7 +41,7 @@ class Index:
         self._db = open_writer(path)
         self._taken = bytearray()
         self._compress = zstandard.ZstdCompressor(3).compress
-        with self._change():
+        with self._transaction():
             for kind in set(KINDS) - set(missing()):
                 self._db.execute(
                     "UPDATE texts SET state = ?, reason = NULL WHERE state = ? AND reason = ?",
@@ -73,7 +73,7 @@ class Index:
         deleted paths. ``span`` is a key range, excluding its start and including its end, for
         which ``rows`` is complete. ``position`` is the follower's new position.
         """
-        with self._change():
+        with self._transaction():
             if span is not None:
                 known = {key for key, _ in rows}
                 gone = [key for key in self._between(*span) if key not in known]
@@ -87,7 +87,7 @@ class Index:
         """Return texts that are due for extraction: the newest, or else postponed texts."""
         new = self._db.execute(_NEWEST, (State.WAITING, limit)).fetchall()
         rows = new or self._db.execute(_PUT_OFF, (State.WAITING, now_ms, limit)).fetchall()
-        with self._change():
+        with self._transaction():
             for text, *_ in rows:
                 self._forget(text)
         return [Wanted(*row) for row in rows if row[1] is not None]
@@ -108,7 +108,7 @@ class Index:
             self.fail(text, f"it is damaged, encrypted or of another format: {error}".strip(": "))
             return
         rest = self._compress(found[HEAD:].encode("utf-8", "replace")) if found[HEAD:] else None
-        with self._change():
+        with self._transaction():
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = NULL, head = ?, rest = ? WHERE id = ?",
                 (State.READ, found[:HEAD].encode("utf-8", "replace").decode(), rest, text),
@@ -120,20 +120,20 @@ class Index:
 
     def fail(self, text: int, reason: str, state: int = State.FAILED) -> None:
         """Record that the text of a file cannot be extracted."""
-        with self._change():
+        with self._transaction():
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = ? WHERE id = ?", (state, reason[:200], text)
             )
 
     def postpone(self, text: int, due_ms: int) -> None:
         """Postpone a text whose content is unavailable or slow to extract."""
-        with self._change():
+        with self._transaction():
             self._db.execute("UPDATE texts SET due = ? WHERE id = ?", (due_ms, text))
 
     def tidy(self) -> bool:
         """Delete a batch of unreferenced texts. Return whether more may remain."""
         rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_TIDY,)).fetchall()
-        with self._change():
+        with self._transaction():
             for [text] in rows:
                 self._forget(text)
                 self._db.execute("DELETE FROM loose WHERE text = ?", (text,))
@@ -144,7 +144,7 @@ class Index:
         self._db.close()
 
     @contextmanager
-    def _change(self) -> Iterator[None]:
+    def _transaction(self) -> Iterator[None]:
         self._db.execute("BEGIN IMMEDIATE")
         try:
             yield
