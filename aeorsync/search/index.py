@@ -170,7 +170,7 @@ class Index:
                 (row.lastrowid, name_tokens(key)),
             )
         elif old[1] != text:
-            self._loosen(old[1])
+            self._queue_for_cleanup(old[1])
             self._db.execute("UPDATE entries SET text = ? WHERE id = ?", (text, old[0]))
 
     def _text(self, content: bytes) -> int:
@@ -189,9 +189,9 @@ class Index:
                 "INSERT INTO names (names, rowid, tokens) VALUES ('delete', ?, ?)",
                 (old[0], name_tokens(key)),
             )
-            self._loosen(old[1])
+            self._queue_for_cleanup(old[1])
 
-    def _loosen(self, text: int | None) -> None:
+    def _queue_for_cleanup(self, text: int | None) -> None:
         if text is not None:
             self._db.execute("INSERT OR IGNORE INTO loose VALUES (?)", (text,))
 
