@@ -89,7 +89,7 @@ class Index:
         rows = new or self._db.execute(_PUT_OFF, (State.WAITING, now_ms, limit)).fetchall()
         with self._transaction():
             for text, *_ in rows:
-                self._forget(text)
+                self._delete_if_unreferenced(text)
         return [Wanted(*row) for row in rows if row[1] is not None]
 
     def take(self, at: int, piece: bytes) -> None:
@@ -135,7 +135,7 @@ class Index:
         rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_TIDY,)).fetchall()
         with self._transaction():
             for [text] in rows:
-                self._forget(text)
+                self._delete_if_unreferenced(text)
                 self._db.execute("DELETE FROM loose WHERE text = ?", (text,))
         return len(rows) == _TIDY
 
@@ -195,7 +195,7 @@ class Index:
         if text is not None:
             self._db.execute("INSERT OR IGNORE INTO loose VALUES (?)", (text,))
 
-    def _forget(self, text: int) -> None:
+    def _delete_if_unreferenced(self, text: int) -> None:
         """Delete a text if no path refers to it. The words table needs its tokens to do so."""
         row = self._db.execute(_UNUSED, (text,)).fetchone()
         if row is None:
