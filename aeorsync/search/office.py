@@ -315,7 +315,7 @@ class _Reader:
 
     def end_line(self) -> str:
         """Return the collected text, with surrogate pairs combined."""
-        self._say("")
+        self._emit("")
         text, self.line = "".join(self.line), []
         return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
@@ -323,7 +323,7 @@ class _Reader:
         """Take the next token."""
         self.at = found.end()
         if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):
-            self._say(text)
+            self._emit(text)
         elif found["text"]:
             self._collect(found["text"].translate(None, b"\r\n"))
         elif found["hex"]:
@@ -331,7 +331,7 @@ class _Reader:
         elif found["sign"] in {b"\\", b"{", b"}"}:
             self._collect(found["sign"])
         else:
-            self._say("")
+            self._emit("")
             self._skipped = 0
             if found["brace"]:
                 self._nest(opens=found["brace"] == b"{")
@@ -355,9 +355,9 @@ class _Reader:
         elif word in _UNSEEN or word == b"*":
             group.is_seen = False
         if word in _SIGNS:
-            self._say(_SIGNS[word])
+            self._emit(_SIGNS[word])
         elif word == b"u":
-            self._say(chr(number & 0xFFFF))
+            self._emit(chr(number & 0xFFFF))
             self._skipped = group.spare
         elif word == b"bin":
             self.at += max(0, number)
@@ -387,7 +387,7 @@ class _Reader:
         self._bytes += data[self._skipped :]
         self._skipped = max(0, self._skipped - len(data))
 
-    def _say(self, text: str) -> None:
+    def _emit(self, text: str) -> None:
         """Append the buffered bytes to the line, followed by ``text``."""
         if self._group.is_seen and not self._group.is_deleted:
             self.line += filter(None, (self._decoded() if self._bytes else "", text))
