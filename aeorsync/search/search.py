@@ -108,7 +108,7 @@ class Search:
         with self._bus.listen(1) as self._news:
             while not self._worker.is_closed:
                 if not await self._step():
-                    await self._rest(self._news)
+                    await self._wait_for_changes(self._news)
 
     def close(self) -> None:
         """Stop indexing, even in the middle of a step."""
@@ -217,7 +217,7 @@ class Search:
             await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY) if is_busy else 0)
         return has_more
 
-    async def _rest(self, news: Listener[Committed]) -> None:
+    async def _wait_for_changes(self, news: Listener[Committed]) -> None:
         """Wait for a change, or until postponed files are due for a retry."""
         for pause in (_REST_S, LATER_MS / 1000):
             with suppress(TimeoutError):
