@@ -43,7 +43,7 @@ class Worker:
         """Initialize the handle without starting the process. ``path`` is the index file."""
         self.path = path
         self._process: subprocess.Popen[bytes] | None = None
-        self._said = -1
+        self._stderr_fd = -1
         """The read end of the process's stderr pipe."""
         self._has_begun = False
         self._file: tuple[int, int] | None = None
@@ -88,7 +88,7 @@ class Worker:
                 return ""
             process.kill()
             process.communicate()
-            with os.fdopen(self._said, "rb") as said:
+            with os.fdopen(self._stderr_fd, "rb") as said:
                 lines = said.read().decode(errors="replace").split("\n")
             return next((line.strip()[:_MOST_SAID] for line in lines[::-1] if line.strip()), "")
 
@@ -119,7 +119,7 @@ class Worker:
             # -P keeps the working directory off the import path.
             command = [sys.executable, "-P", "-m", "aeorsync.search.process", str(self.path)]
             self._has_begun = False
-            self._said, says = os.pipe()
+            self._stderr_fd, says = os.pipe()
             os.set_blocking(says, False)  # drop excess output instead of blocking
             try:
                 self._process = subprocess.Popen(  # noqa: S603  # our own module
@@ -130,7 +130,7 @@ class Worker:
                     bufsize=0,
                 )
             except BaseException:
-                os.close(self._said)
+                os.close(self._stderr_fd)
                 raise
             finally:
                 os.close(says)
