@@ -78,7 +78,7 @@ Looks = Literal["both", "name", "content"]
 LOOKS: Final[tuple[Looks, ...]] = get_args(Looks)
 
 
-class Question(msgspec.Struct, frozen=True):
+class SearchQuery(msgspec.Struct, frozen=True):
     """A search query, with its scope and the caller's permissions."""
 
     words: tuple[Word, ...]  # all must occur in the name, or all in the text
@@ -108,7 +108,7 @@ class Found(msgspec.Struct, frozen=True):
 class Finder:
     """Runs one query against an open index."""
 
-    def __init__(self, index: sqlite3.Connection, question: Question) -> None:
+    def __init__(self, index: sqlite3.Connection, question: SearchQuery) -> None:
         self._index = index
         self._question = question
         self._in_names = [word.in_names() for word in question.words]

@@ -17,7 +17,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import from_key, parse
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, Looks, Place, Question
+from aeorsync.search.finder import Finder, FoundIn, Looks, Place, SearchQuery
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_question
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -82,7 +82,7 @@ def asked_ms(path: Path, looks: Looks, words: str, glob: str | None = None) -> f
         return access.may(from_key(key), Op.READ)
 
     began = time.thread_time()
-    question = Question(parse_question(words), looks, b"", access, allows)
+    question = SearchQuery(parse_question(words), looks, b"", access, allows)
     with database.reading(path) as index:
         finder = Finder(index, question)
         for found in finder.page(Place(), 20)[0]:

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import from_key
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, Question
+from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, SearchQuery
 from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_question
@@ -93,7 +93,7 @@ class Kept:
         limit: int = 100,
     ) -> tuple[list[Found], Place | None]:
         """One page of what is found."""
-        question = Question(parse_question(words), looks, folder, Access.of([rules]), allows)
+        question = SearchQuery(parse_question(words), looks, folder, Access.of([rules]), allows)
         with database.reading(self.path) as index:
             return Finder(index, question).page(place, limit)
 

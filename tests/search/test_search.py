@@ -13,7 +13,7 @@ from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.search import search
-from aeorsync.search.finder import Finder, Place, Question
+from aeorsync.search.finder import Finder, Place, SearchQuery
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
 from aeorsync.search.worker import LostWorkerError
@@ -93,7 +93,7 @@ async def test_damage_that_only_a_search_comes_upon_has_the_index_made_anew(
     kept: Kept, tmp_path: Path, harm: str
 ) -> None:
     def work(index: sqlite3.Connection) -> list[str]:
-        question = Question(parse_question("word"), "both", b"", EVERYTHING, lambda *_: True)
+        question = SearchQuery(parse_question("word"), "both", b"", EVERYTHING, lambda *_: True)
         finder = Finder(index, question)
         return [finder.snippet(one).text[:4] for one in finder.page(Place(), 1)[0]]
 

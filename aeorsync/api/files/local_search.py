@@ -25,7 +25,7 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.bridge import raise_if_cancelled
-from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, Question
+from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, SearchQuery
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
@@ -80,9 +80,9 @@ class SearchRequest:
     limit: int  # maximum number of results
     access: Access
 
-    def question(self, node: Node) -> Question:
+    def question(self, node: Node) -> SearchQuery:
         """Return the query for the index."""
-        return Question(
+        return SearchQuery(
             words=parse_question(self.words),
             looks=self.looks,
             folder=to_key(self.folder),
@@ -136,7 +136,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
 
 
 def _page(
-    node: Node, request: SearchRequest, question: Question, start: Place, index: sqlite3.Connection
+    node: Node, request: SearchRequest, question: SearchQuery, start: Place, index: sqlite3.Connection
 ) -> tuple[list[Match], Place | None]:
     finder = Finder(index, question)
     found, place = finder.page(start, request.limit)
