@@ -89,7 +89,7 @@ class SearchQuery(msgspec.Struct, frozen=True):
     allows: Callable[[bytes, FoundIn], bool]
 
 
-class Place(msgspec.Struct, frozen=True, array_like=True):
+class SearchCursor(msgspec.Struct, frozen=True, array_like=True):
     """The position at which the next page of results starts."""
 
     names: int = _FIRST  # names with smaller entry IDs remain, 0 if none
@@ -115,7 +115,7 @@ class Finder:
         self._in_texts = [word.in_texts() for word in question.words]
         self._hints = _all(hints(question.folder, question.access))
 
-    def page(self, place: Place, limit: int) -> tuple[list[Found], Place | None]:
+    def page(self, place: SearchCursor, limit: int) -> tuple[list[Found], SearchCursor | None]:
         """Return a page of matches, best first within each round, and the next cursor."""
         found: list[Found] = []
         while len(found) < limit and (place.names or place.texts):
@@ -125,8 +125,8 @@ class Finder:
             part = ranked[place.seen : place.seen + limit - len(found)]
             found += part
             if place.seen + len(part) < len(ranked):
-                return found, Place(place.names, place.texts, place.seen + len(part))
-            place = Place(after_names, after_texts)
+                return found, SearchCursor(place.names, place.texts, place.seen + len(part))
+            place = SearchCursor(after_names, after_texts)
         return found, place if place.names or place.texts else None
 
     def content(self, text: int) -> bytes:

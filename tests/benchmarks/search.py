@@ -17,7 +17,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import from_key, parse
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, Looks, Place, SearchQuery
+from aeorsync.search.finder import Finder, FoundIn, Looks, SearchCursor, SearchQuery
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_question
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -85,7 +85,7 @@ def asked_ms(path: Path, looks: Looks, words: str, glob: str | None = None) -> f
     question = SearchQuery(parse_question(words), looks, b"", access, allows)
     with database.reading(path) as index:
         finder = Finder(index, question)
-        for found in finder.page(Place(), 20)[0]:
+        for found in finder.page(SearchCursor(), 20)[0]:
             finder.snippet(found)
     return (time.thread_time() - began) * 1000
 

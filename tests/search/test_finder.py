@@ -10,7 +10,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, from_key, parse, to_key
 from aeorsync.search import finder
-from aeorsync.search.finder import FoundIn, Place, hints
+from aeorsync.search.finder import FoundIn, SearchCursor, hints
 from aeorsync.search.index import HEAD
 from aeorsync.search.words import name_tokens
 from tests.search.conftest import Kept
@@ -76,7 +76,7 @@ def test_pages_have_everything_once(
     names = [f"/a/file {number}.txt" for number in range(17)]
     texts = [f"/b/{number}.txt" for number in range(12)]
     kept.take_in(dict.fromkeys(names, b"x") | {path: f"a file, {path}".encode() for path in texts})
-    found, place = [], Place()
+    found, place = [], SearchCursor()
     while place is not None:
         page, place = kept.page("file", place=place, limit=size)
         assert len(page) == size or place is None
@@ -99,7 +99,7 @@ def test_what_is_hidden_is_left_out_before_anything_is_counted(
 
     page, place = kept.page("file", allows=allows, limit=3)
     assert len(page) == 3
-    assert kept.page("file", allows=allows, place=place or Place())[0] == []
+    assert kept.page("file", allows=allows, place=place or SearchCursor())[0] == []
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.search import search
-from aeorsync.search.finder import Finder, Place, SearchQuery
+from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
 from aeorsync.search.worker import LostWorkerError
@@ -95,7 +95,7 @@ async def test_damage_that_only_a_search_comes_upon_has_the_index_made_anew(
     def work(index: sqlite3.Connection) -> list[str]:
         question = SearchQuery(parse_question("word"), "both", b"", EVERYTHING, lambda *_: True)
         finder = Finder(index, question)
-        return [finder.snippet(one).text[:4] for one in finder.page(Place(), 1)[0]]
+        return [finder.snippet(one).text[:4] for one in finder.page(SearchCursor(), 1)[0]]
 
     kept.take_in({"/a.txt": b"word " + random.Random(0).randbytes(9000).hex(" ", 4).encode()})
     kept.worker.index._db.execute(harm)

@@ -25,7 +25,7 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.bridge import raise_if_cancelled
-from aeorsync.search.finder import Finder, Found, FoundIn, Looks, Place, SearchQuery
+from aeorsync.search.finder import Finder, Found, FoundIn, Looks, SearchCursor, SearchQuery
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_question
@@ -99,7 +99,7 @@ def search_locally(
     ``after`` is ``next`` from the previous page, or None or empty for the first page.
     """
     positions = FeedPositions(node.seal_secret, request.access)
-    start = positions.open_sealed(_purpose(node), after, Place) if after else Place()
+    start = positions.open_sealed(_purpose(node), after, SearchCursor) if after else SearchCursor()
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
     page = index.read(partial(_page, node, request, request.question(node), start))
@@ -136,8 +136,8 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
 
 
 def _page(
-    node: Node, request: SearchRequest, question: SearchQuery, start: Place, index: sqlite3.Connection
-) -> tuple[list[Match], Place | None]:
+    node: Node, request: SearchRequest, question: SearchQuery, start: SearchCursor, index: sqlite3.Connection
+) -> tuple[list[Match], SearchCursor | None]:
     finder = Finder(index, question)
     found, place = finder.page(start, request.limit)
     with node.repository.view() as view:
