@@ -97,7 +97,7 @@ class SearchCursor(msgspec.Struct, frozen=True, array_like=True):
     seen: int = 0  # results of this round returned on earlier pages
 
 
-class Found(msgspec.Struct, frozen=True):
+class SearchMatch(msgspec.Struct, frozen=True):
     """A file that matches the query."""
 
     key: bytes
@@ -115,9 +115,9 @@ class Finder:
         self._in_texts = [word.in_texts() for word in question.words]
         self._hints = _all(hints(question.folder, question.access))
 
-    def page(self, place: SearchCursor, limit: int) -> tuple[list[Found], SearchCursor | None]:
+    def page(self, place: SearchCursor, limit: int) -> tuple[list[SearchMatch], SearchCursor | None]:
         """Return a page of matches, best first within each round, and the next cursor."""
-        found: list[Found] = []
+        found: list[SearchMatch] = []
         while len(found) < limit and (place.names or place.texts):
             names, after_names = self._round(self._names(place.names))
             texts, after_texts = self._round(self._texts(place.texts))
@@ -134,18 +134,18 @@ class Finder:
         [[content]] = self._index.execute("SELECT hash FROM texts WHERE id = ?", (text,))
         return bytes(content[:HASH_SIZE])
 
-    def snippet(self, found: Found) -> Snippet:
+    def snippet(self, found: SearchMatch) -> Snippet:
         """Return the snippet that shows why a file matches."""
         if found.text is None:
             return name_snippet(paths.name(paths.from_key(found.key)), self._question.words)
         return text_snippet(self._text(found.text), self._in_texts)
 
-    def _round(self, rows: Iterator[tuple[int, Found]]) -> tuple[list[Found], int]:
+    def _round(self, rows: Iterator[tuple[int, SearchMatch]]) -> tuple[list[SearchMatch], int]:
         """Return the next round of matches, and the ID to continue below (0 at the end)."""
         part = list(islice(rows, ROUND))
         return [found for _, found in part], part[-1][0] if len(part) == ROUND else 0
 
-    def _names(self, before: int) -> Iterator[tuple[int, Found]]:
+    def _names(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
         if not before or self._question.looks == "content":
             return
         words = _all(word.name_query() for word in self._question.words)
@@ -153,9 +153,9 @@ class Finder:
         for number, key in self._index.execute(_NAMES, (asked, before)):
             score = self._name_score(key)
             if score is not None and self._question.allows(key, "name"):
-                yield number, Found(key, score)
+                yield number, SearchMatch(key, score)
 
-    def _texts(self, before: int) -> Iterator[tuple[int, Found]]:
+    def _texts(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
         """Yield the content matches, newest first.
 
         The full-text index collects all texts with a word before it can return the newest. The
@@ -206,9 +206,9 @@ class Finder:
             return True
         return None if (more or 0) > _LONG else has_all(self._text(text), self._in_texts)
 
-    def _found(self, key: bytes, text: int) -> Found:
+    def _found(self, key: bytes, text: int) -> SearchMatch:
         [[head]] = self._index.execute("SELECT head FROM texts WHERE id = ?", (text,))
-        return Found(key, text_score(head or "", self._in_texts), text)
+        return SearchMatch(key, text_score(head or "", self._in_texts), text)
 
     def _text(self, text: int) -> str:
         [row] = self._index.execute("SELECT head, rest FROM texts WHERE id = ?", (text,))

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import from_key
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, Found, FoundIn, Looks, SearchCursor, SearchQuery
+from aeorsync.search.finder import Finder, SearchMatch, FoundIn, Looks, SearchCursor, SearchQuery
 from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_question
@@ -91,7 +91,7 @@ class Kept:
         allows: Callable[[bytes, FoundIn], bool] = lambda _key, _found_in: True,
         place: SearchCursor = SearchCursor(),  # noqa: B008  # frozen
         limit: int = 100,
-    ) -> tuple[list[Found], SearchCursor | None]:
+    ) -> tuple[list[SearchMatch], SearchCursor | None]:
         """One page of what is found."""
         question = SearchQuery(parse_question(words), looks, folder, Access.of([rules]), allows)
         with database.reading(self.path) as index:
