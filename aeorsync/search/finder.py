@@ -64,7 +64,7 @@ WHERE words MATCH :words AND entries.id < :before ORDER BY entries.id DESC
 _TEXTS_HINTED: Final = _TEXTS.replace(
     "ORDER", "AND +entries.id IN (SELECT rowid FROM names WHERE names MATCH :hints) ORDER"
 )
-_PATIENCE: Final = 2000
+_MAX_MISSES: Final = 2000
 """The number of non-matching files allowed before the next query strategy is tried."""
 _READING: Final = 100
 """The cost, in non-matching files, of reading a text that does not match. A match refunds it."""
@@ -167,8 +167,8 @@ class Finder:
         words = " AND ".join(word.text_query() for word in self._question.words)
         hints = self._hints
         for query, patience in (
-            (_LATEST_HINTED if hints else _LATEST, _PATIENCE),
-            (_TEXTS, _PATIENCE if hints else inf),
+            (_LATEST_HINTED if hints else _LATEST, _MAX_MISSES),
+            (_TEXTS, _MAX_MISSES if hints else inf),
             (_TEXTS_HINTED, inf),  # last, because it also collects all hint matches
         ):
             left, is_read = patience, ":words" not in query

@@ -137,7 +137,7 @@ def test_what_the_rules_hide_is_not_even_looked_at(
 def test_texts_are_the_same_in_whatever_way_they_are_found(
     kept: Kept, monkeypatch: pytest.MonkeyPatch, patience: int, long: int
 ) -> None:
-    monkeypatch.setattr(finder, "_PATIENCE", patience)
+    monkeypatch.setattr(finder, "_MAX_MISSES", patience)
     monkeypatch.setattr(finder, "_LONG", long)
     filling = "x " * (HEAD // 2 - 3)
     texts = {
