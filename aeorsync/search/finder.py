@@ -66,7 +66,7 @@ _TEXTS_HINTED: Final = _TEXTS.replace(
 )
 _MAX_MISSES: Final = 2000
 """The number of non-matching files allowed before the next query strategy is tried."""
-_READING: Final = 100
+_READ_COST: Final = 100
 """The cost, in non-matching files, of reading a text that does not match. A match refunds it."""
 _LONG: Final = 4 << 10
 """The maximum stored size of a text that is read to test for a match."""
@@ -180,7 +180,7 @@ class Finder:
                 if fits is None or left < 0:
                     break
                 before = number
-                left += _READING if fits else -_READING if is_open else -1
+                left += _READ_COST if fits else -_READ_COST if is_open else -1
                 if fits:
                     yield number, self._found(key, text)
             else:
