@@ -70,7 +70,7 @@ _READ_COST: Final = 100
 """The cost, in non-matching files, of reading a text that does not match. A match refunds it."""
 _LONG: Final = 4 << 10
 """The maximum stored size of a text that is read to test for a match."""
-_MOST: Final = 100
+_MAX_HINT_ALTERNATIVES: Final = 100
 """The maximum number of alternatives in a hint. More would cost more than they save."""
 
 FoundIn = Literal["name", "content"]
@@ -235,7 +235,7 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
         yield _any([*within, *(way for path in bounds for way in _ways(path))])
     for rules in access.layers:
         looks = set(_looks(rules))
-        if "" not in looks and len(looks) <= _MOST:
+        if "" not in looks and len(looks) <= _MAX_HINT_ALTERNATIVES:
             yield _any(looks)
 
 
