@@ -232,7 +232,7 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
     bounds = access.bounds(Op.READ)
     if ROOT not in bounds:
         within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
-        yield _any([*within, *(way for path in bounds for way in _ways(path))])
+        yield _any([*within, *(way for path in bounds for way in _ancestor_expressions(path))])
     for rules in access.layers:
         looks = set(_looks(rules))
         if "" not in looks and len(looks) <= _MAX_HINT_ALTERNATIVES:
@@ -248,7 +248,7 @@ def _looks(rules: Rules) -> Iterator[str]:
         if rule.flags and not rule.glob.text.isascii():
             yield ""  # tokens stand for one Unicode form, and the rule matches both
         elif rule.flags:
-            yield from _ways(rule.target)
+            yield from _ancestor_expressions(rule.target)
         if {Op.READ, Op.LIST} & rule.flags:
             yield from [""] if rule.glob.is_negated else map(_look, rule.glob.outlines())
 
@@ -266,7 +266,7 @@ def _is_fixed(name: bytes) -> bool:
     return b"\0" not in name
 
 
-def _ways(path: str) -> Iterator[str]:
+def _ancestor_expressions(path: str) -> Iterator[str]:
     """Yield the expressions for a path and its ancestors."""
     key = to_key(TreePath(path))
     while key:
