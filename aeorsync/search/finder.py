@@ -250,10 +250,10 @@ def _looks(rules: Rules) -> Iterator[str]:
         elif rule.flags:
             yield from _ancestor_expressions(rule.target)
         if {Op.READ, Op.LIST} & rule.flags:
-            yield from [""] if rule.glob.is_negated else map(_look, rule.glob.outlines())
+            yield from [""] if rule.glob.is_negated else map(_outline_expression, rule.glob.outlines())
 
 
-def _look(outline: bytes) -> str:
+def _outline_expression(outline: bytes) -> str:
     """Return the expression for a glob outline, or an empty string if it matches all."""
     *above, name = outline.split(b"/")
     fixed = list(takewhile(_is_fixed, above))
