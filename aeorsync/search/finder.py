@@ -234,7 +234,7 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
         within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
         yield _any([*within, *(way for path in bounds for way in _ancestor_expressions(path))])
     for rules in access.layers:
-        looks = set(_looks(rules))
+        looks = set(_rule_expressions(rules))
         if "" not in looks and len(looks) <= _MAX_HINT_ALTERNATIVES:
             yield _any(looks)
 
@@ -243,7 +243,7 @@ def _any(expressions: Iterable[str]) -> str:
     return " OR ".join(f"({one})" for one in sorted({*expressions})) or '"nothing"'
 
 
-def _looks(rules: Rules) -> Iterator[str]:
+def _rule_expressions(rules: Rules) -> Iterator[str]:
     for rule in rules.rules:
         if rule.flags and not rule.glob.text.isascii():
             yield ""  # tokens stand for one Unicode form, and the rule matches both
