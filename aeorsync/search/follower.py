@@ -37,7 +37,7 @@ STEP_BYTES: Final = 4 * MIB
 """Bytes of files after which a step ends."""
 LATER_MS: Final = 3_600_000
 """The retry delay for a file whose content is not available on this node."""
-GLANCE_S: Final = 1.0
+FIRST_ATTEMPT_S: Final = 1.0
 """CPU seconds allowed for the first extraction of a text. A text that needs more is retried once
 no new texts remain, with `HARD_S` seconds plus the same again per MiB."""
 HARD_S: Final = 5.0
@@ -179,7 +179,7 @@ class Follower:
     def _send(self, wanted: Wanted, kind: kinds.Kind, content: Content) -> int:
         size = min(content.size, kinds.most_bytes(kind))
         is_hard = wanted.due == HARD
-        work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else GLANCE_S
+        work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
         try:
             at = 0
             for piece in self._reader.read(content, 0, size):
