@@ -101,7 +101,7 @@ class Follower:
         last = items[-1][0] if len(items) == STEP else None
         is_whole = last is None and view.head.seq == position.seq
         reached = Position(position.epoch, position.seq, view.head.root if is_whole else b"", last)
-        rows = [_row(key, data) for key, data in items if _is_found(key)]
+        rows = [_row(key, data) for key, data in items if _is_searchable(key)]
         self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
     def _follow(self, position: Position) -> None:
@@ -135,7 +135,7 @@ class Follower:
     def _index_paths(self, view: View, keys: Iterable[bytes], reached: tuple[int, bytes]) -> None:
         """Index the current state of the given paths."""
         rows, gone = [], []
-        for key in dict.fromkeys(filter(_is_found, keys)):
+        for key in dict.fromkeys(filter(_is_searchable, keys)):
             data = view.live_data(key)
             if data is None:
                 gone.append(key)
@@ -203,7 +203,7 @@ class Follower:
         self._worker.call("postpone", wanted.text, self._wall.now_ms() + LATER_MS)
 
 
-def _is_found(key: bytes) -> bool:
+def _is_searchable(key: bytes) -> bool:
     return not key.startswith(HIDDEN) and not is_system_key(key)
 
 
