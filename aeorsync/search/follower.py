@@ -170,14 +170,14 @@ class Follower:
                 self._postpone(wanted)
         elif kind in kinds.missing():
             self._worker.call("fail", wanted.text, kind, State.LIBRARY)
-        elif version.content.size > kinds.most_bytes(kind) and kind not in kinds.BY_PARTS:
+        elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.BY_PARTS:
             self._worker.call("fail", wanted.text, f"over {kinds.MAX_WHOLE // MIB} MiB")
         else:
             return self._send(wanted, kind, version.content)
         return 0
 
     def _send(self, wanted: Wanted, kind: kinds.Kind, content: Content) -> int:
-        size = min(content.size, kinds.most_bytes(kind))
+        size = min(content.size, kinds.max_bytes(kind))
         is_hard = wanted.due == HARD
         work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
         try:

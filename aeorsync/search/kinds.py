@@ -74,7 +74,7 @@ def kind_of(name: str, media_type: str) -> Kind | None:
     return "text" if _TEXTS.fullmatch(media) else None
 
 
-def most_bytes(kind: Kind) -> int:
+def max_bytes(kind: Kind) -> int:
     """Return the maximum number of bytes read from a file of this kind."""
     return MAX_PLAIN if kind in BY_PARTS else MAX_WHOLE
 
