@@ -31,7 +31,7 @@ BY_PARTS: Final = {"text", "page", "mail"}
 HAS_GUESSES: Final = find_spec("charset_normalizer") is not None
 """Whether code page detection is available."""
 _LIBRARIES: Final[dict[Kind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}
-_ENDINGS: Final[dict[str, Kind]] = {
+_KIND_BY_EXTENSION: Final[dict[str, Kind]] = {
     **dict.fromkeys(("htm", "html", "xhtml"), "page"),
     **dict.fromkeys(
         ("docx", "docm", "dotx", "pptx", "pptm", "ppsx", "odt", "ott", "odp"), "office"
@@ -64,8 +64,8 @@ _TEXTS: Final = re.compile(
 def kind_of(name: str, media_type: str) -> Kind | None:
     """Return the extractor kind for a file, or None if the file has no text."""
     stem, _, ending = name.lower().rpartition(".")
-    if stem and ending in _ENDINGS:
-        return _ENDINGS[ending]
+    if stem and ending in _KIND_BY_EXTENSION:
+        return _KIND_BY_EXTENSION[ending]
     media = media_type.partition(";")[0].strip().lower()
     if media in _TYPES:
         return _TYPES[media]
