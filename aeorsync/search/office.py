@@ -284,7 +284,7 @@ def rich_text(data: bytes) -> Iterator[str]:
     """
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # an editor has saved it
         data = data.decode("utf-16", "replace").encode("cp1252", "replace")
-    reader = _Reader()
+    reader = _RtfReader()
     while found := _TOKEN.search(data, reader.at):
         reader.take(found)
         if reader.line[-1:] == ["\n"]:
@@ -300,7 +300,7 @@ def _in_utf_8(data: bytes) -> str | None:
         return None
 
 
-class _Reader:
+class _RtfReader:
     """Follows the groups and fonts of one file, and collects its text."""
 
     def __init__(self) -> None:
