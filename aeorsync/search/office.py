@@ -110,7 +110,7 @@ _PAGES: Final = {
 }
 """The code page of each character set that a font may have."""
 _NAMED: Final = {10000: "mac_roman", 65001: "utf-8"}
-_DEEPEST: Final = 1000
+_MAX_NESTING: Final = 1000
 
 
 def office_text(data: bytes) -> Iterator[str]:
@@ -339,7 +339,7 @@ class _RtfReader:
                 self._control(found["word"] or found["sign"], int(found["number"] or 1))
 
     def _nest(self, *, opens: bool) -> None:
-        if len(self._outer) > _DEEPEST:
+        if len(self._outer) > _MAX_NESTING:
             text = "its groups are nested too deeply"
             raise ValueError(text)
         if opens:
