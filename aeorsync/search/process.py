@@ -36,7 +36,7 @@ anyway (`search.search.BUSY`)."""
 
 def main() -> None:
     """Serve requests until the input is closed."""
-    _take_little()
+    _limit_resources()
     path = Path(sys.argv[1])
     # Redirect stdout, so that output from libraries cannot corrupt the responses.
     answers = os.fdopen(os.dup(1), "wb")
@@ -50,7 +50,7 @@ def main() -> None:
         sys.exit(str(error))
 
 
-def _take_little() -> None:
+def _limit_resources() -> None:
     """Set resource limits and lower the priority, as far as the system allows."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the node handles Ctrl-C and stops this process
     lower_limit(resource.RLIMIT_AS, MEMORY)

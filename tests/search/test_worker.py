@@ -96,4 +96,4 @@ def test_refused_limits_and_priorities_are_done_without(monkeypatch: pytest.Monk
     monkeypatch.setattr(process.os, "nice", refuse)
     monkeypatch.setattr(process.signal, "signal", lambda *_: None)
     monkeypatch.setattr(resources.resource, "setrlimit", refuse)
-    process._take_little()
+    process._limit_resources()
