@@ -63,12 +63,12 @@ def _serve(index: Index, calls: IO[bytes], answers: IO[bytes]) -> None:
     while head := calls.read(LENGTH):
         name, arguments, work_s = msgspec.msgpack.decode(calls.read(int.from_bytes(head)))
         signal.setitimer(signal.ITIMER_PROF, work_s)  # ends the process
-        answers.write(frame(_answer(index, name, arguments)))
+        answers.write(frame(_handle_request(index, name, arguments)))
         answers.flush()
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
-def _answer(index: Index, name: str, arguments: list[Any]) -> tuple[object, str | None]:
+def _handle_request(index: Index, name: str, arguments: list[Any]) -> tuple[object, str | None]:
     try:
         return getattr(index, name)(*arguments), None
     except sqlite3.Error as error:
