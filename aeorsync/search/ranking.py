@@ -73,13 +73,13 @@ def name_snippet(name: str, words: Sequence[Word]) -> Snippet:
     """Return a name, and where its matches are."""
     shown = plain(name)
     patterns = [word.in_names() for word in words]
-    return Snippet(shown, _places(fold(shown), patterns))
+    return Snippet(shown, _match_spans(fold(shown), patterns))
 
 
 def text_snippet(text: str, patterns: Sequence[re.Pattern[str]]) -> Snippet:
     """Return the part of a text around the first match."""
     for start in range(0, max(1, len(text)), _SLICE):
-        if places := _places(fold(text[start : start + _SLICE + _OVERLAP]), patterns):
+        if places := _match_spans(fold(text[start : start + _SLICE + _OVERLAP]), patterns):
             return _cut(text, start + places[0][0], patterns)
     return _cut(text, 0, patterns)
 
@@ -93,14 +93,14 @@ def _cut(text: str, first: int, patterns: Sequence[re.Pattern[str]]) -> Snippet:
     if len(part) > LONGEST:
         end = part.rfind(" ", LONGEST // 2, LONGEST + 1)  # none in scripts without spaces
         part = part[: end if end > 0 else LONGEST]
-    return Snippet(part, _places(fold(part), patterns))
+    return Snippet(part, _match_spans(fold(part), patterns))
 
 
 def _on_one_line(text: str) -> str:
     return " ".join(text.split())
 
 
-def _places(folded: str, patterns: Sequence[re.Pattern[str]]) -> list[list[int]]:
+def _match_spans(folded: str, patterns: Sequence[re.Pattern[str]]) -> list[list[int]]:
     """Return the start and length of each match, with overlapping matches merged."""
     spans = sorted(match.span() for pattern in patterns for match in pattern.finditer(folded))
     joined: list[list[int]] = []
