@@ -15,14 +15,14 @@ import msgspec
 
 from aeorsync.search.words import Word, fold, fold_name, plain
 
-LONGEST: Final = 200
+MAX_SNIPPET_CHARS: Final = 200
 """The maximum length of a snippet, in characters."""
 _BEFORE: Final = 50
 """The maximum number of characters before the first match."""
 _SLICE: Final = 20_000
 """Characters that are searched at a time."""
 _OVERLAP: Final = 1000
-_RAW: Final = 5 * LONGEST
+_RAW: Final = 5 * MAX_SNIPPET_CHARS
 """The number of source characters for a snippet, before whitespace is collapsed."""
 _PART, _START, _WHOLE = 0.4, 0.7, 1.0
 _TEXT: Final = 0.75
@@ -90,9 +90,9 @@ def _cut(text: str, first: int, patterns: Sequence[re.Pattern[str]]) -> Snippet:
         before = before[-_BEFORE:]
         before = before[before.find(" ") + 1 :]
     part = before + _on_one_line(text[first : first + _RAW])
-    if len(part) > LONGEST:
-        end = part.rfind(" ", LONGEST // 2, LONGEST + 1)  # none in scripts without spaces
-        part = part[: end if end > 0 else LONGEST]
+    if len(part) > MAX_SNIPPET_CHARS:
+        end = part.rfind(" ", MAX_SNIPPET_CHARS // 2, MAX_SNIPPET_CHARS + 1)  # none in scripts without spaces
+        part = part[: end if end > 0 else MAX_SNIPPET_CHARS]
     return Snippet(part, _match_spans(fold(part), patterns))
 
 

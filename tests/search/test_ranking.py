@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
 from aeorsync.search.ranking import (
-    LONGEST,
+    MAX_SNIPPET_CHARS,
     has_all,
     name_score,
     name_snippet,
@@ -45,7 +45,7 @@ def test_a_text_is_worth_more_the_more_often_it_has_the_words() -> None:
 
 def marked(text: str, words: str) -> list[str]:
     found = text_snippet(plain(text), [word.in_texts() for word in parse_question(words)])
-    assert len(found.text) <= LONGEST
+    assert len(found.text) <= MAX_SNIPPET_CHARS
     assert "\n" not in found.text
     return [found.text[start : start + length] for start, length in found.places]
 
@@ -64,7 +64,7 @@ def test_a_snippet_is_full_of_words_and_ends_with_a_whole_one() -> None:
     assert "The Annual Report after after" in found.text
     assert found.text.endswith(" after")
     assert "  " not in found.text
-    assert len(found.text) > LONGEST - len(" after")
+    assert len(found.text) > MAX_SNIPPET_CHARS - len(" after")
     assert marked("会议" * 500, "会议")
 
 
