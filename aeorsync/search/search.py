@@ -27,7 +27,7 @@ from aeorsync.storage.repository import Repository
 
 T = TypeVar("T")
 
-PATIENCE_S: Final = 0.3
+CATCH_UP_TIMEOUT_S: Final = 0.3
 """Seconds that a search waits for the latest changes to be indexed."""
 FIRST_S: Final = 2.0
 """The wait for the first search, which creates the index. It suffices to index a small tree."""
@@ -119,7 +119,7 @@ class Search:
 
         Raises `UnavailableError` if the indexer is not running and nothing is indexed.
         """
-        patience = PATIENCE_S
+        patience = CATCH_UP_TIMEOUT_S
         if not await bridge.run(self._path.exists):
             patience, self._whole = FIRST_S, -1
             self._wanted.set()

@@ -47,7 +47,7 @@ class Searcher(Browser):
 @pytest.fixture(autouse=True)
 def _in_this_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "Worker", OwnWorker)
-    monkeypatch.setattr(search, "PATIENCE_S", 20.0)
+    monkeypatch.setattr(search, "CATCH_UP_TIMEOUT_S", 20.0)
     monkeypatch.setattr(search, "FIRST_S", 20.0)
     monkeypatch.setattr(search, "BUSY", 0.0)
 
