@@ -37,7 +37,7 @@ _CALM: Final = 20
 """The highest rate of changes per second that counts as light load."""
 _LONGEST_PAUSE_S: Final = 5.0
 _COUNT_S: Final = 1.0
-_REST_S: Final = 60.0
+_IDLE_TIMEOUT_S: Final = 60.0
 """Seconds without a change after which the indexer process is stopped."""
 _NAMED: Final = 100
 
@@ -188,7 +188,7 @@ class Search:
         if not self._repository.store.room.spare():
             # Files take priority. Deleting the index frees no space while the index is open.
             await bridge.run(self._worker.stop)
-            await asyncio.sleep(_REST_S)
+            await asyncio.sleep(_IDLE_TIMEOUT_S)
             return True
         began, before = self._wall.monotonic(), self._repository.head.seq
         try:
@@ -219,7 +219,7 @@ class Search:
 
     async def _wait_for_changes(self, news: Listener[Committed]) -> None:
         """Wait for a change, or until postponed files are due for a retry."""
-        for pause in (_REST_S, LATER_MS / 1000):
+        for pause in (_IDLE_TIMEOUT_S, LATER_MS / 1000):
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     async for _ in news:

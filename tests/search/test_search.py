@@ -64,7 +64,7 @@ async def test_the_node_pauses_only_while_clients_write_much(
 async def test_the_process_ends_when_nothing_happens_or_the_disk_is_full_and_comes_back(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
-    monkeypatch.setattr(search, "_REST_S", 0.05)
+    monkeypatch.setattr(search, "_IDLE_TIMEOUT_S", 0.05)
     monkeypatch.setattr(search, "Worker", OwnWorker)
     ended = threading.Event()
     monkeypatch.setattr(OwnWorker, "stop", lambda _: ended.set())
