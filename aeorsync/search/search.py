@@ -39,7 +39,7 @@ _LONGEST_PAUSE_S: Final = 5.0
 _COUNT_S: Final = 1.0
 _IDLE_TIMEOUT_S: Final = 60.0
 """Seconds without a change after which the indexer process is stopped."""
-_NAMED: Final = 100
+_MAX_LISTED_FAILURES: Final = 100
 
 
 class Failure(msgspec.Struct, frozen=True):
@@ -233,6 +233,6 @@ def _failures(index: sqlite3.Connection) -> list[Failure]:
     rows = index.execute(
         "SELECT key, reason FROM texts CROSS JOIN entries ON text = texts.id"
         " WHERE state = ? ORDER BY key LIMIT ?",
-        (database.State.FAILED, _NAMED),
+        (database.State.FAILED, _MAX_LISTED_FAILURES),
     )
     return [Failure(paths.from_key(key), reason) for key, reason in rows]
