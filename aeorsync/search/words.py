@@ -19,7 +19,7 @@ from blake3 import blake3
 
 from aeorsync.errors import BadRequestError
 
-MAX_QUESTION: Final = 1000
+MAX_QUERY_CHARS: Final = 1000
 """The maximum length of a query, in characters."""
 MAX_WORDS: Final = 32
 _PIECE: Final = 256
@@ -252,8 +252,8 @@ def parse_question(text: str) -> tuple[Word, ...]:
 
     Raises `BadRequestError` if the query is too long or has no letter or digit.
     """
-    if len(text) > MAX_QUESTION:
-        raise BadRequestError(f"q has more than {MAX_QUESTION} characters")
+    if len(text) > MAX_QUERY_CHARS:
+        raise BadRequestError(f"q has more than {MAX_QUERY_CHARS} characters")
     found: dict[Word, None] = {}
     for phrase, word in _PARTS.findall(plain(text).translate(_QUOTES)):
         folded = fold_name(phrase or word)

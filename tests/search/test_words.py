@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
 from aeorsync.search.words import (
-    MAX_QUESTION,
+    MAX_QUERY_CHARS,
     MAX_WORDS,
     Word,
     fold,
@@ -65,13 +65,13 @@ def test_a_question_without_words_is_refused(text: str) -> None:
 
 
 def test_a_question_has_limits() -> None:
-    with pytest.raises(BadRequestError, match=str(MAX_QUESTION)):
-        parse_question("x" * (MAX_QUESTION + 1))
+    with pytest.raises(BadRequestError, match=str(MAX_QUERY_CHARS)):
+        parse_question("x" * (MAX_QUERY_CHARS + 1))
     with pytest.raises(BadRequestError, match=str(MAX_WORDS)):
         parse_question(" ".join(map(str, range(MAX_WORDS + 1))))
 
 
-@given(st.text(max_size=MAX_QUESTION // 4))
+@given(st.text(max_size=MAX_QUERY_CHARS // 4))
 def test_no_question_writes_the_language_of_the_engine(text: str) -> None:
     try:
         words = parse_question(text)

@@ -46,7 +46,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.search.finder import LOOKS, Looks
 from aeorsync.search.search import Search
-from aeorsync.search.words import MAX_QUESTION, parse_question
+from aeorsync.search.words import MAX_QUERY_CHARS, parse_question
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered
 
@@ -85,7 +85,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     access=Access.USER,
     errors=(NotFoundError,),
     parameters=(
-        Parameter("q", {"type": "string", "maxLength": MAX_QUESTION}, "The search terms."),
+        Parameter("q", {"type": "string", "maxLength": MAX_QUERY_CHARS}, "The search terms."),
         Parameter("in", {"type": "string"}, "Search only in this folder."),
         Parameter("kind", {"enum": list(LOOKS)}, "Whether to search names, contents or both."),
         Parameter(
