@@ -245,7 +245,7 @@ def _spellings(found: re.Match[str]) -> str:
     return _SPELLINGS[found[0]]
 
 
-def parse_question(text: str) -> tuple[Word, ...]:
+def parse_query(text: str) -> tuple[Word, ...]:
     """Parse a query such as ``annual "profit and loss" 20*`` into search terms.
 
     Quotes and a trailing star are operators. Everything else is text.

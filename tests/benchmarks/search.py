@@ -19,7 +19,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.search import database
 from aeorsync.search.finder import Finder, FoundIn, Looks, SearchCursor, SearchQuery
 from aeorsync.search.index import Index
-from aeorsync.search.words import parse_question
+from aeorsync.search.words import parse_query
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.repository import Repository
@@ -82,7 +82,7 @@ def asked_ms(path: Path, looks: Looks, words: str, glob: str | None = None) -> f
         return access.may(from_key(key), Op.READ)
 
     began = time.thread_time()
-    question = SearchQuery(parse_question(words), looks, b"", access, allows)
+    question = SearchQuery(parse_query(words), looks, b"", access, allows)
     with database.reading(path) as index:
         finder = Finder(index, question)
         for found in finder.page(SearchCursor(), 20)[0]:

@@ -13,7 +13,7 @@ from aeorsync.search import database
 from aeorsync.search.finder import Finder, SearchMatch, FoundIn, Looks, SearchCursor, SearchQuery
 from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
-from aeorsync.search.words import parse_question
+from aeorsync.search.words import parse_query
 from aeorsync.storage.repository import Repository
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository, put
@@ -93,7 +93,7 @@ class Kept:
         limit: int = 100,
     ) -> tuple[list[SearchMatch], SearchCursor | None]:
         """One page of what is found."""
-        question = SearchQuery(parse_question(words), looks, folder, Access.of([rules]), allows)
+        question = SearchQuery(parse_query(words), looks, folder, Access.of([rules]), allows)
         with database.reading(self.path) as index:
             return Finder(index, question).page(place, limit)
 

@@ -15,11 +15,11 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import fold, parse_question, plain, spaced
+from aeorsync.search.words import fold, parse_query, plain, spaced
 
 
 def score(name: str, words: str) -> float | None:
-    return name_score(name, [word.in_names() for word in parse_question(words)])
+    return name_score(name, [word.in_names() for word in parse_query(words)])
 
 
 def test_whole_words_are_worth_more_than_parts() -> None:
@@ -37,14 +37,14 @@ def test_whole_words_are_worth_more_than_parts() -> None:
 
 
 def test_a_text_is_worth_more_the_more_often_it_has_the_words() -> None:
-    patterns = [word.in_texts() for word in parse_question("report")]
+    patterns = [word.in_texts() for word in parse_query("report")]
     scores = [text_score("report " * times, patterns) for times in range(10)]
     assert scores == sorted(scores)
     assert 0 < scores[0] < scores[-1] < 0.75
 
 
 def marked(text: str, words: str) -> list[str]:
-    found = text_snippet(plain(text), [word.in_texts() for word in parse_question(words)])
+    found = text_snippet(plain(text), [word.in_texts() for word in parse_query(words)])
     assert len(found.text) <= MAX_SNIPPET_CHARS
     assert "\n" not in found.text
     return [found.text[start : start + length] for start, length in found.places]
@@ -60,7 +60,7 @@ def test_a_snippet_is_cut_around_the_first_match() -> None:
 
 def test_a_snippet_is_full_of_words_and_ends_with_a_whole_one() -> None:
     text = "before\n\n\t\n" * 50 + "The    Annual\r\n\r\n\t\tReport" + "\n   \n after" * 500
-    found = text_snippet(text, [parse_question("annual")[0].in_texts()])
+    found = text_snippet(text, [parse_query("annual")[0].in_texts()])
     assert "The Annual Report after after" in found.text
     assert found.text.endswith(" after")
     assert "  " not in found.text
@@ -73,14 +73,14 @@ def test_places_that_overlap_are_one() -> None:
 
 
 def test_a_name_shows_its_matches() -> None:
-    found = name_snippet("Annual__Report.pdf", parse_question('"annual report" pdf'))
+    found = name_snippet("Annual__Report.pdf", parse_query('"annual report" pdf'))
     assert [found.text[at : at + size] for at, size in found.places] == ["Annual__Report", "pdf"]
 
 
 @given(st.text(max_size=400), st.text(min_size=1, max_size=5))
 def test_places_are_always_in_the_text(text: str, words: str) -> None:
     try:
-        question = parse_question(words)
+        question = parse_query(words)
     except Exception:  # noqa: BLE001  # no words
         return
     found = text_snippet(plain(text), [word.in_texts() for word in question])
@@ -101,7 +101,7 @@ SIGNS = st.text("ab1 A_-.\n\"*'é\u0301会议€\u0e01ß\u200d\ufffd\x01\u2028",
 @given(SIGNS | st.text(max_size=12), SIGNS | st.text(max_size=5))
 def test_a_text_has_the_words_that_the_index_finds_in_it(text: str, asked: str) -> None:
     try:
-        words = parse_question(asked)
+        words = parse_query(asked)
     except BadRequestError:
         return
     kept = plain(text)

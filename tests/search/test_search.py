@@ -15,7 +15,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.search import search
 from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
 from aeorsync.search.search import Search
-from aeorsync.search.words import parse_question
+from aeorsync.search.words import parse_query
 from aeorsync.search.worker import LostWorkerError
 from aeorsync.storage.commit.writer import Committed
 from tests.search.conftest import Kept, OwnWorker
@@ -93,7 +93,7 @@ async def test_damage_that_only_a_search_comes_upon_has_the_index_made_anew(
     kept: Kept, tmp_path: Path, harm: str
 ) -> None:
     def work(index: sqlite3.Connection) -> list[str]:
-        question = SearchQuery(parse_question("word"), "both", b"", EVERYTHING, lambda *_: True)
+        question = SearchQuery(parse_query("word"), "both", b"", EVERYTHING, lambda *_: True)
         finder = Finder(index, question)
         return [finder.snippet(one).text[:4] for one in finder.page(SearchCursor(), 1)[0]]
 

@@ -12,7 +12,7 @@ from aeorsync.search.words import (
     fold,
     fold_name,
     name_tokens,
-    parse_question,
+    parse_query,
     plain,
     spaced,
 )
@@ -48,33 +48,33 @@ def test_case_accents_and_forms_do_not_matter(one: str, other: str) -> None:
 
 
 def test_a_question_has_words_beginnings_and_phrases() -> None:
-    assert parse_question(' Annual rep* "Profit  and loss" 20-F ') == (
+    assert parse_query(' Annual rep* "Profit  and loss" 20-F ') == (
         Word("annual"),
         Word("rep", "start"),
         Word("profit and loss", "phrase"),
         Word("20 f"),
     )
-    assert parse_question('"not closed') == (Word("not closed", "phrase"),)
-    assert parse_question("same same") == (Word("same"),)
+    assert parse_query('"not closed') == (Word("not closed", "phrase"),)
+    assert parse_query("same same") == (Word("same"),)
 
 
 @pytest.mark.parametrize("text", ["", "  ", '"', '""', "*", "?!", "-- -", "\0"])
 def test_a_question_without_words_is_refused(text: str) -> None:
     with pytest.raises(BadRequestError, match="a letter or a digit"):
-        parse_question(text)
+        parse_query(text)
 
 
 def test_a_question_has_limits() -> None:
     with pytest.raises(BadRequestError, match=str(MAX_QUERY_CHARS)):
-        parse_question("x" * (MAX_QUERY_CHARS + 1))
+        parse_query("x" * (MAX_QUERY_CHARS + 1))
     with pytest.raises(BadRequestError, match=str(MAX_WORDS)):
-        parse_question(" ".join(map(str, range(MAX_WORDS + 1))))
+        parse_query(" ".join(map(str, range(MAX_WORDS + 1))))
 
 
 @given(st.text(max_size=MAX_QUERY_CHARS // 4))
 def test_no_question_writes_the_language_of_the_engine(text: str) -> None:
     try:
-        words = parse_question(text)
+        words = parse_query(text)
     except BadRequestError:
         return
     for word in words:
@@ -114,7 +114,7 @@ def has(name: str, word: Word) -> bool:
     ],
 )
 def test_a_name_is_found_by_its_parts(name: str, text: str) -> None:
-    assert all(has(name, word) for word in parse_question(text))
+    assert all(has(name, word) for word in parse_query(text))
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_a_name_is_found_by_its_parts(name: str, text: str) -> None:
     ],
 )
 def test_a_name_is_not_found_by_what_it_lacks(name: str, text: str) -> None:
-    assert not all(has(name, word) for word in parse_question(text))
+    assert not all(has(name, word) for word in parse_query(text))
 
 
 @given(st.text(min_size=1, max_size=30), st.data())
@@ -166,7 +166,7 @@ def test_every_part_of_a_name_finds_it(name: str, data: st.DataObject) -> None:
     ],
 )
 def test_a_text_is_searched_by_whole_words(text: str, word: str, *, is_there: bool) -> None:
-    [one] = parse_question(word)
+    [one] = parse_query(word)
     found = one.in_texts().search(fold(plain(text)))
     assert (found is not None) == is_there
     # The index sees the same words in the same order.

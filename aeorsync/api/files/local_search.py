@@ -28,7 +28,7 @@ from aeorsync.runtime.bridge import raise_if_cancelled
 from aeorsync.search.finder import Finder, SearchMatch, FoundIn, Looks, SearchCursor, SearchQuery
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
-from aeorsync.search.words import parse_question
+from aeorsync.search.words import parse_query
 from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.answers import Unanswered
@@ -83,7 +83,7 @@ class SearchRequest:
     def question(self, node: Node) -> SearchQuery:
         """Return the query for the index."""
         return SearchQuery(
-            words=parse_question(self.words),
+            words=parse_query(self.words),
             looks=self.looks,
             folder=to_key(self.folder),
             access=self.access,

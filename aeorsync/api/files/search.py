@@ -46,7 +46,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.search.finder import LOOKS, Looks
 from aeorsync.search.search import Search
-from aeorsync.search.words import MAX_QUERY_CHARS, parse_question
+from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.wire.answers import Unanswered
 
@@ -127,7 +127,7 @@ async def search(call: Call) -> Json[SearchReply]:
         limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
         access=call.caller.access,
     )
-    parse_question(search_request.words)  # reject an invalid query before queuing
+    parse_query(search_request.words)  # reject an invalid query before queuing
     after = query.text("after")
     usual = "all" if call.node.repository.placement.is_limited and not after else "own"
     if query.choice("nodes", ("own", "all"), usual) == "all":

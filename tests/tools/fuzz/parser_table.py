@@ -83,7 +83,7 @@ from aeorsync.remote.peer import read_nodes, read_page, read_same
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
-from aeorsync.search.words import parse_question
+from aeorsync.search.words import parse_query
 from aeorsync.storage.commit import past
 from aeorsync.storage.records import dav_reads, node_facts, purges
 from aeorsync.storage.records import policies as policy_records
@@ -1604,7 +1604,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "question of a search",
-        lambda data: parse_question(text(data)),
+        lambda data: parse_query(text(data)),
         lines('annual "profit and loss" rep*', "a-b.txt", "\u4f1a\u8bae"),
         ("search.words:parse_question",),
     ),
