@@ -36,7 +36,7 @@ _UNSPACED: Final = (
 _ALONE: Final = re.compile(f"[{_UNSPACED}]")
 _SIGNS: Final = re.compile(rb"[^0-9a-z\0\x80-\xff]+")
 _OPEN: Final = re.compile(rb"[\0\x80-\xff]+")
-_ASIDE: Final = dict.fromkeys((0xAD, 0x200B, 0x200C, 0x200D, 0x2060, 0xFE0F, 0xFEFF, 0xFFFE))
+_INVISIBLE: Final = dict.fromkeys((0xAD, 0x200B, 0x200C, 0x200D, 0x2060, 0xFE0F, 0xFEFF, 0xFFFE))
 """Invisible characters."""
 _ACCENTS: Final = re.compile(
     "[\u0300-\u036f\u0591-\u05bd\u05bf\u05c1\u05c2\u05c4\u05c5\u05c7\u0640\u064b-\u065f\u0670]"
@@ -89,7 +89,7 @@ def plain(text: str) -> str:
     """
     if text.isascii():
         return text
-    pieces = (unicodedata.normalize("NFKC", piece) for piece in _pieces(text.translate(_ASIDE)))
+    pieces = (unicodedata.normalize("NFKC", piece) for piece in _pieces(text.translate(_INVISIBLE)))
     return _ACCENTS.sub("", "".join(pieces))
 
 
