@@ -14,7 +14,7 @@ import msgspec
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import SystemClock
 
-PATIENCE_S: Final = 600.0
+CALL_TIMEOUT_S: Final = 600.0
 """The wall-clock timeout of one call, in seconds."""
 WORK_S: Final = 30.0
 """Seconds of processor time for one call; on a busy machine that may take minutes."""
@@ -51,7 +51,7 @@ class Worker:
         self.is_closed = False  # whether the worker was closed permanently
 
     def call(
-        self, name: str, *arguments: object, patience_s: float = PATIENCE_S, work_s: float = WORK_S
+        self, name: str, *arguments: object, patience_s: float = CALL_TIMEOUT_S, work_s: float = WORK_S
     ) -> Any:  # noqa: ANN401
         """Call a method of `search.index.Index`, with a timeout and a CPU time limit.
 
