@@ -22,7 +22,7 @@ LENGTH: Final = 4
 _PIECE: Final = 1 << 20
 _MOMENT_S: Final = 0.02
 _ENDS_S: Final = 5.0
-_MOST_SAID: Final = 300
+_MAX_STDERR_CHARS: Final = 300
 _clock: Final = SystemClock()
 
 
@@ -90,7 +90,7 @@ class Worker:
             process.communicate()
             with os.fdopen(self._stderr_fd, "rb") as said:
                 lines = said.read().decode(errors="replace").split("\n")
-            return next((line.strip()[:_MOST_SAID] for line in lines[::-1] if line.strip()), "")
+            return next((line.strip()[:_MAX_STDERR_CHARS] for line in lines[::-1] if line.strip()), "")
 
     def close(self) -> None:
         """Stop the process permanently. A call in progress fails."""
