@@ -235,7 +235,7 @@ class Outcome(msgspec.Struct, frozen=True):
     message: str
 
 
-def _answers(handler: Handler) -> Handler:
+def _with_console_errors(handler: Handler) -> Handler:
     """Add to errors the fields that these consoles read."""
 
     @wraps(handler)
@@ -362,7 +362,7 @@ def _status(peer: PeerState) -> str:
 
 
 @routes.add("POST", f"{_CLUSTER}/nodes/add", request=NodeRequest, errors=(NotFoundError,))
-@_answers
+@_with_console_errors
 async def add_node(call: Call) -> Json[Outcome]:
     """Add a peer connection, or update the connection with that name."""
     request = await call.body(NodeRequest)
@@ -378,7 +378,7 @@ async def add_node(call: Call) -> Json[Outcome]:
 
 
 @routes.add("POST", f"{_CLUSTER}/nodes/remove", request=NodeNameRequest, errors=(NotFoundError,))
-@_answers
+@_with_console_errors
 async def remove_node(call: Call) -> Json[Outcome]:
     """Remove a peer connection."""
     request = await call.body(NodeNameRequest)
@@ -397,7 +397,7 @@ async def remove_node(call: Call) -> Json[Outcome]:
     errors=(NotFoundError,),
     may_be_empty=True,
 )
-@_answers
+@_with_console_errors
 async def replicate(call: Call) -> Json[Outcome]:
     """Start replication with one peer or all peers, without waiting for completion."""
     data = await call.bytes(_MAX_BODY)
@@ -413,7 +413,7 @@ async def replicate(call: Call) -> Json[Outcome]:
 
 
 @routes.add("POST", f"{_CLUSTER}/stop")
-@_answers
+@_with_console_errors
 async def stop(call: Call) -> Json[Outcome]:
     """Stop all replications in progress."""
     if call.node.member.stop_cycles():
@@ -439,7 +439,7 @@ async def stop(call: Call) -> Json[Outcome]:
         Parameter("status", {"enum": list(STATUSES)}, "Filter by status."),
     ),
 )
-@_answers
+@_with_console_errors
 async def show_history(call: Call) -> Json[ClusterEvents]:
     """List past replications, newest first."""
     query = Query.of(call)
