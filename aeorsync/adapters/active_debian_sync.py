@@ -36,7 +36,7 @@ from aeorsync.wire.peers import PeerPatch, PeerTerms
 _PORTS: Final = {"http": 80, "https": 443}
 _ROWS: Final = 50
 _NO_SUMS: Final = CycleSums()
-_begun: Final[set[asyncio.Task[TriggerReport]]] = set()
+_background_cycles: Final[set[asyncio.Task[TriggerReport]]] = set()
 """Cycles that were triggered in the background."""
 
 Handler = Callable[[Call], Awaitable[Response]]
@@ -407,8 +407,8 @@ async def replicate(call: Call) -> Json[Outcome]:
     known = await _wanted(call.node, request.peer)
     cycle = call.node.member.trigger(node_id=known, is_push=request.direction == "push")
     task = asyncio.create_task(cycle)
-    _begun.add(task)
-    task.add_done_callback(_begun.discard)
+    _background_cycles.add(task)
+    task.add_done_callback(_background_cycles.discard)
     return json_response(Outcome("success", "Replication started"))
 
 
