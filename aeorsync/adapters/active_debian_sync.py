@@ -404,7 +404,7 @@ async def replicate(call: Call) -> Json[Outcome]:
     request = call.parse(data, ReplicateRequest) if data.strip() else ReplicateRequest()
     if request.direction not in DIRECTIONS:
         raise BadRequestError(f"direction must be {' or '.join(DIRECTIONS)}")
-    known = await _wanted(call.node, request.peer)
+    known = await _requested_peer_id(call.node, request.peer)
     cycle = call.node.member.trigger(node_id=known, is_push=request.direction == "push")
     task = asyncio.create_task(cycle)
     _background_cycles.add(task)
@@ -447,7 +447,7 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
     names = {**await bridge.run(call.node.member.names), **links}
     rows = await bridge.run(
         call.node.sync_stats.history.rows,
-        peer=await _wanted(call.node, query.text("node") or ""),
+        peer=await _requested_peer_id(call.node, query.text("node") or ""),
         direction=query.choice("direction", (*DIRECTIONS, ""), "") or None,
         status=query.choice("status", (*STATUSES, ""), "") or None,
         limit=min(query.integer("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
@@ -482,7 +482,7 @@ async def _find(node: Node, name: str) -> int | None:
     return next((one.node_id for one in await peer_states(node) if one.called == name), None)
 
 
-async def _wanted(node: Node, name: str) -> int | None:
+async def _requested_peer_id(node: Node, name: str) -> int | None:
     """Return the node id of the peer that a request is about; None if it is about all."""
     if not name:
         return None

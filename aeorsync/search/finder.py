@@ -115,7 +115,9 @@ class Finder:
         self._in_texts = [word.in_texts() for word in question.words]
         self._hints = _all(hints(question.folder, question.access))
 
-    def page(self, place: SearchCursor, limit: int) -> tuple[list[SearchMatch], SearchCursor | None]:
+    def page(
+        self, place: SearchCursor, limit: int
+    ) -> tuple[list[SearchMatch], SearchCursor | None]:
         """Return a page of matches, best first within each round, and the next cursor."""
         found: list[SearchMatch] = []
         while len(found) < limit and (place.names or place.texts):
@@ -250,7 +252,9 @@ def _rule_expressions(rules: Rules) -> Iterator[str]:
         elif rule.flags:
             yield from _ancestor_expressions(rule.target)
         if {Op.READ, Op.LIST} & rule.flags:
-            yield from [""] if rule.glob.is_negated else map(_outline_expression, rule.glob.outlines())
+            yield from (
+                [""] if rule.glob.is_negated else map(_outline_expression, rule.glob.outlines())
+            )
 
 
 def _outline_expression(outline: bytes) -> str:

@@ -91,7 +91,9 @@ def _cut(text: str, first: int, patterns: Sequence[re.Pattern[str]]) -> Snippet:
         before = before[before.find(" ") + 1 :]
     part = before + _on_one_line(text[first : first + _RAW])
     if len(part) > MAX_SNIPPET_CHARS:
-        end = part.rfind(" ", MAX_SNIPPET_CHARS // 2, MAX_SNIPPET_CHARS + 1)  # none in scripts without spaces
+        end = part.rfind(
+            " ", MAX_SNIPPET_CHARS // 2, MAX_SNIPPET_CHARS + 1
+        )  # none in scripts without spaces
         part = part[: end if end > 0 else MAX_SNIPPET_CHARS]
     return Snippet(part, _match_spans(fold(part), patterns))
 

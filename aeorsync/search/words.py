@@ -89,7 +89,9 @@ def plain(text: str) -> str:
     """
     if text.isascii():
         return text
-    pieces = (unicodedata.normalize("NFKC", piece) for piece in _pieces(text.translate(_INVISIBLE)))
+    pieces = (
+        unicodedata.normalize("NFKC", piece) for piece in _pieces(text.translate(_INVISIBLE))
+    )
     return _ACCENTS.sub("", "".join(pieces))
 
 

@@ -51,7 +51,11 @@ class Worker:
         self.is_closed = False  # whether the worker was closed permanently
 
     def call(
-        self, name: str, *arguments: object, patience_s: float = CALL_TIMEOUT_S, work_s: float = WORK_S
+        self,
+        name: str,
+        *arguments: object,
+        patience_s: float = CALL_TIMEOUT_S,
+        work_s: float = WORK_S,
     ) -> Any:  # noqa: ANN401
         """Call a method of `search.index.Index`, with a timeout and a CPU time limit.
 
@@ -90,7 +94,9 @@ class Worker:
             process.communicate()
             with os.fdopen(self._stderr_fd, "rb") as said:
                 lines = said.read().decode(errors="replace").split("\n")
-            return next((line.strip()[:_MAX_STDERR_CHARS] for line in lines[::-1] if line.strip()), "")
+            return next(
+                (line.strip()[:_MAX_STDERR_CHARS] for line in lines[::-1] if line.strip()), ""
+            )
 
     def close(self) -> None:
         """Stop the process permanently. A call in progress fails."""

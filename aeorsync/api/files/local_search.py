@@ -25,7 +25,7 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.bridge import raise_if_cancelled
-from aeorsync.search.finder import Finder, SearchMatch, FoundIn, Looks, SearchCursor, SearchQuery
+from aeorsync.search.finder import Finder, FoundIn, Looks, SearchCursor, SearchMatch, SearchQuery
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_query
@@ -136,7 +136,11 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
 
 
 def _page(
-    node: Node, request: SearchRequest, question: SearchQuery, start: SearchCursor, index: sqlite3.Connection
+    node: Node,
+    request: SearchRequest,
+    question: SearchQuery,
+    start: SearchCursor,
+    index: sqlite3.Connection,
 ) -> tuple[list[Match], SearchCursor | None]:
     finder = Finder(index, question)
     found, place = finder.page(start, request.limit)
@@ -145,7 +149,9 @@ def _page(
     return [match for match in matches if match is not None], place
 
 
-def _match(node: Node, view: View, access: Access, found: SearchMatch, finder: Finder) -> Match | None:
+def _match(
+    node: Node, view: View, access: Access, found: SearchMatch, finder: Finder
+) -> Match | None:
     """Return a result with its current entry, or None if it was deleted or has changed."""
     entry = current_item(node, view, from_key(found.key), access)
     if entry is None:
