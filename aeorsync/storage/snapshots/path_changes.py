@@ -26,27 +26,27 @@ from aeorsync.storage.tree.views import View
 _SAME_COMMIT_MS: Final = 1000
 """Maximum time between the stamps of one commit."""
 _OLDER_NS: Final = 60 * 1_000_000_000
-"""How much earlier a file's date must become for it to count as backdated."""
+"""Minimum decrease of a file's modification time that counts as backdating."""
 _COARSE_SIZE_BITS: Final = 16
 _STAMP: Final = b"%016x"
-"""How the name of a replaced version begins; see `past.replaced_version_key`."""
+"""Name prefix of a replaced version; see `past.replaced_version_key`."""
 _LAST_DOT: Final = (2**64 - 1, 2**64 - 1)
 
 _Row: TypeAlias = tuple[bytes, bytes]
-"""The name and the encoded entry of a tombstone that keeps a replaced version."""
+"""The name and encoded entry of a tombstone that stores a replaced version."""
 
 
 class PathPast(NamedTuple):
-    """The changes of a path, and what reading them has shown."""
+    """The changes of a path, with statistics from reading its history."""
 
     changes: list[FileChange]
-    versions: int  # how many the path has
+    versions: int  # number of versions of the path
     # No version that the entry replaced was written later than this.
     previous_ms: int
 
 
 class PastReader:
-    """Reads the past of paths, fastest in the order of their keys. Blocking; for one thread."""
+    """Reads path histories, fastest in key order. Blocking and not thread-safe."""
 
     def __init__(self, view: View, before_ms: int) -> None:
         """Prepare to read the changes before a time."""
@@ -57,7 +57,7 @@ class PastReader:
         self._directory, self._has_arrivals = b"", False
 
     def read(self, key: bytes, entry: Entry) -> PathPast:
-        """Return the changes before that time of the path with this key and entry."""
+        """Return a path's changes before the cutoff time, given its key and entry."""
         rows = self._rows(key)
         sight = visible_versions(entry)
         sides = [] if sight.winner.kind == Kind.DIRECTORY else self._sides(key)
@@ -105,7 +105,7 @@ class PastReader:
         return [side for side_key, side in sides if side_key == key]
 
     def _arrived_in_order(self, key: bytes, present: Version, rows: list[_Row]) -> bool:
-        """Whether some versions have stamps that are too late, and all arrived at their stamps."""
+        """Whether some stamps are past the cutoff, and all versions arrived at their stamps."""
         late = [name for name, _ in rows if name >= self._first_late_name]
         if not late or late[-1] > _STAMP % present.stamp or DELETED_MARK in b"/".join(late):
             return False
@@ -117,7 +117,7 @@ class PastReader:
     def _replaced(
         self, key: bytes, rows: list[_Row], *, may_stop: bool
     ) -> tuple[list[PastVersion], int]:
-        """Return the versions that rows keep, and how many rows were skipped as too late."""
+        """Return the versions in ``rows``, and the number of rows skipped as past the cutoff."""
         versions, since = [], 0
         has_arrivals = self._may_have_arrival(key)
         for count, (name, data) in enumerate(rows, 1):
@@ -147,7 +147,7 @@ class PastReader:
 
 
 def _previous_ms(present: Version, replaced: list[PastVersion]) -> int:
-    """Return the stamp of the version that the present one replaced; its own if that is gone."""
+    """Return the stamp of the current version's predecessor, or its own if that is gone."""
     last = replaced[-1] if replaced else None
     if last is None or last.version.dot not in present.vector:
         return present.updated
@@ -156,11 +156,11 @@ def _previous_ms(present: Version, replaced: list[PastVersion]) -> int:
 
 
 def fingerprint(version: Version) -> bytes:
-    """Return what stays equal when a file is renamed or restored."""
+    """Return a value that does not change when a file is renamed or restored."""
     content = version.content
     if version.content_type != SEALED_TYPE:
         return content.hash
-    # The first chunk of an encrypted file names its path. Of a large one, the chunks are not here.
+    # An encrypted file's first chunk contains its path. A large file's chunks are not listed here.
     return (
         (content.size >> _COARSE_SIZE_BITS).to_bytes(8)
         if content.depth
@@ -172,7 +172,7 @@ def change_of(
     key: bytes, version: Version, when: int, action: Action, harm: Harm | None = None
 ) -> FileChange:
     """Return the change by which a version arrived."""
-    # A restored version keeps its author, and so does not say who restored it.
+    # A restored version keeps its original author, so the restoring user is unknown.
     author = dots.NOBODY if action == "restored" else dots.author(version.n)
     return FileChange(
         when, key, action, author, harm, fingerprint(version), version.created, version.mtime
@@ -191,7 +191,7 @@ def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
 
 
 def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
-    """Yield the changes that lead through the versions of a path, which are in order."""
+    """Yield the changes between consecutive versions of a path. ``versions`` is sorted."""
     previous: PastVersion | None = None
     for one, following in zip(versions, [*versions[1:], None], strict=False):
         deletion = deletion_of(key, one.version, one.written) if one.end == "deleted" else None
@@ -208,14 +208,14 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
 
 
 def _is_gap(previous: PastVersion, one: PastVersion) -> bool:
-    """Whether a version between two kept ones was thinned out."""
+    """Whether a version between two retained versions was removed by thinning."""
     is_current = previous.until == previous.version.updated  # both are sides of a conflict
     is_replaced = previous.end == "replaced" and not is_current
     return is_replaced and one.written - previous.until > _SAME_COMMIT_MS
 
 
 def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
-    """Return the change by which a version arrived; None if it has the content from before."""
+    """Return the change that introduced a version, or None if the content is unchanged."""
     version, when = one.version, one.written
     if version.base == RESTORED:
         return change_of(key, version, when, "restored")
@@ -226,7 +226,7 @@ def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> File
     old = previous.version
     is_same = fingerprint(old) == fingerprint(version)
     if previous.end == "deleted" and previous.until <= when and not _is_save(previous, one):
-        # In a private folder the client restores, and what it writes has a new identity.
+        # In a private folder the client performs the restore, so the file gets a new identity.
         is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
         return change_of(key, version, when, "restored" if is_back else "added")
     if old.content.hash == version.content.hash and not _is_gap(previous, one):
@@ -243,7 +243,7 @@ def _is_first(one: PastVersion) -> bool:
 
 
 def _is_save(gone: PastVersion, following: PastVersion) -> bool:
-    """Whether a deletion only made room for the next version of the same file."""
+    """Whether a deletion was only part of saving the next version of the same file."""
     old, new = gone.version, following.version
     return (
         0 <= following.written - gone.until < SAVING_MS
@@ -254,7 +254,7 @@ def _is_save(gone: PastVersion, following: PastVersion) -> bool:
 
 
 def _writer(deleted: PastVersion, versions: list[PastVersion]) -> int:
-    """Return who wrote a deleted version. Its tombstone names that version among those it saw."""
+    """Return the author of a deleted version, taken from its tombstone's version vector."""
     known = {one.version.dot for one in versions}
     authors = {dots.author(n) for i, n in deleted.version.vector if (i, n) not in known}
     return authors.pop() if len(authors) == 1 else dots.NOBODY

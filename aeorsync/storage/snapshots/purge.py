@@ -1,4 +1,4 @@
-"""Tells what a purge of a path concerns, and takes a purged path out of snapshots and forks."""
+"""Determines the scope of a purge, and removes a purged path from snapshots and forks."""
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -32,38 +32,37 @@ from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_i
 from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_COPIES: Final = 100
-"""Paths of equal files that are named."""
+"""Maximum number of duplicate paths that are reported."""
 Applies: TypeAlias = Callable[[bytes, Entry], bool]
-"""Tells whether a purge applies to the entry at a key."""
+"""A predicate for whether a purge applies to the entry at a key."""
 
 
 class Survey(msgspec.Struct, frozen=True):
-    """What a purge of a path would concern."""
+    """The files, contents and snapshots that a purge of a path would affect."""
 
     files: int  # files and symlinks, deleted ones included
-    contents: int  # different contents that they have or had
-    snapshots: list[str]  # names of the snapshots and forks with any of them
-    # Other paths that have or had one of these contents, which a purge leaves alone; the first
-    # ones.
+    contents: int  # number of distinct current and past contents of these files
+    snapshots: list[str]  # names of the snapshots and forks that contain any of them
+    # The first other paths that have or had one of these contents. A purge does not change them.
     copies: list[TreePath]
-    seen: Knowledge  # the versions that the past tells of
-    # Only for old versions. The content hashes of the versions in snapshots that equal a live one:
+    seen: Knowledge  # the versions that appear in the history
+    # Old-version purges only: the content hashes of snapshot versions that equal a live version.
     in_snapshots: Mapping[Dot, bytes] | None = None
-    # The first live paths that hold more than one content, all of which stay:
+    # The first live paths that have more than one content. All of those contents are kept.
     conflicts: list[TreePath] = []
 
 
 class _Findings:
-    """Collects what traces tell."""
+    """Accumulates the versions and contents found in traces."""
 
     def __init__(self, staying: set[bytes] | None) -> None:
-        """With ``staying``, only files with other content hashes count."""
+        """If ``staying`` is given, count only files with other content hashes."""
         self.seen: dict[int, int] = {}
         self.known: set[tuple[bytes, bytes]] = set()  # keys of paths, with content hashes
         self._staying = staying
 
     def add(self, found: Iterator[Trace], equal: dict[Dot, bytes]) -> bool:
-        """Add traces; return whether a purge removes any. Versions that stay go to ``equal``."""
+        """Add traces and return whether a purge removes any. Kept versions go to ``equal``."""
         is_any = False
         for key, entry in found:
             add_seen_versions(self.seen, (key, entry))
@@ -80,12 +79,12 @@ class _Findings:
 
 
 def survey(repository: Repository, path: TreePath, *, old_versions: bool = False) -> Survey:
-    """Look at all that is known of a path. Blocking; reads the whole live tree.
+    """Determine what a purge of a path would affect. Blocking; reads the whole live tree.
 
-    With ``old_versions``, contents that live files at or below the path have do not count.
+    With ``old_versions``, the contents of live files at or below the path are excluded.
 
-    Raises `NotFoundError` if nothing was ever there, or it is forgotten, and `UnavailableError` if
-    a snapshot is not all on this node, so nobody knows what it has.
+    Raises `NotFoundError` if the path never existed or no record of it remains. Raises
+    `UnavailableError` if a snapshot is incomplete on this node, so its contents are unknown.
     """
     names: list[str] = []
     in_snapshots: dict[Dot, bytes] = {}
@@ -116,10 +115,9 @@ def _conflicts(view: View, path: TreePath) -> Iterator[TreePath]:
 
 
 def _copies(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
-    """Return paths elsewhere that have or had one of these contents, in the present or a fork.
+    """Return other paths that have or had one of these contents, in the tree or a fork.
 
-    Who renamed a file has left it under its old name, where it can be had again. Empty files are
-    no copies.
+    A renamed file can still be recovered under its old name. Empty files do not count as copies.
     """
     found: dict[TreePath, None] = {}
     past = view.tombstones(FORKS, system=True), view.walk(FORKS, system=True)
@@ -161,10 +159,10 @@ def take_out(
     applies: Applies = _all,
     current: Current = None,
 ) -> None:
-    """Write a snapshot or fork anew, without the versions of a path that a vector covers.
+    """Rewrite a snapshot or fork without the versions of a path that a vector covers.
 
-    It keeps its id and name. If somebody changes it at the same time, nothing is done. Blocking;
-    durable on return.
+    The id and name are preserved. Nothing is written if the record is changed concurrently.
+    Blocking; durable on return.
     """
     with repository.view() as view:
         read = view.cache.read
@@ -185,7 +183,7 @@ def take_out(
 
 
 def _rest(key: bytes, entry: Entry, seen: Knowledge, current: Current) -> bytes | None:
-    """Return what stays of an entry in its tree; None for nothing."""
+    """Return the encoded remainder of an entry after a purge, or None if nothing remains."""
     stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen, current)))
     if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
         return None
@@ -193,7 +191,7 @@ def _rest(key: bytes, entry: Entry, seen: Knowledge, current: Current) -> bytes 
 
 
 def name_of(record: Snapshot | Fork) -> str:
-    """Return what to call the trees of a snapshot or fork."""
+    """Return a description of a snapshot's or fork's trees for use in messages."""
     if isinstance(record, Snapshot):
         return f"the snapshot {record.name}"
     return f"what the fork {record.name} began with"

@@ -38,17 +38,17 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 @dataclass(frozen=True, slots=True)
 class Restored:
-    """What a restore did."""
+    """The result of a restore."""
 
     changed: int
     # Name of the snapshot of the state before; None when nothing changed or snapshots are off.
     before: str | None = None
     replaced: Sequence[Version] = ()  # replaced versions that are kept without a snapshot
-    private: Sequence[TreePath] = ()  # private folders that were different, and stay as they are
+    private: Sequence[TreePath] = ()  # private folders that differed and were left unchanged
 
 
 def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
-    """Yield the contents that `restore_tree` would write, to check that they are here."""
+    """Yield the contents that `restore_tree` would write, for an availability check."""
     with repository.view() as view:
         for key, _, data in repository.differences(view.head.root, root):
             if data is not None and not is_system_key(key):
@@ -58,14 +58,14 @@ def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
 def contents_at(
     repository: Repository, path: TreePath, trees: tuple[bytes, bytes]
 ) -> Iterator[Content]:
-    """Yield the contents that `restore_path` would write, to check that they are here."""
+    """Yield the contents that `restore_path` would write, for an availability check."""
     with repository.view().at(*trees) as then:
         for _, data in _at(then, path):
             yield from _contents(data)
 
 
 def _contents(data: bytes) -> Iterator[Content]:
-    # A deletion that is one side of a conflict comes back without the bytes of what it deleted.
+    # A deletion that is one side of a conflict is restored without the deleted content.
     return (version.content for version in decode_entry(data).versions if not version.deleted)
 
 
@@ -123,11 +123,11 @@ def restore_version(
 def bring_back(
     draft: Draft, path: TreePath, version: Version, access: Access
 ) -> list[Version] | None:
-    """Restore a version that was given up in a conflict.
+    """Restore a version that was discarded in a conflict.
 
-    Returns the replaced versions, which are kept in the same way; None when the path already has
-    the state of the version. Raises `NotFoundError` if the client may not write to the path, and
-    `ConflictError` if a folder is at the path, or a file is in place of a parent folder.
+    Returns the replaced versions, which are retained in the same way, or None if the path already
+    has the state of the version. Raises `NotFoundError` if the client may not write to the path.
+    Raises `ConflictError` if the path is a folder, or a file is in place of a parent folder.
     """
     require_put(draft, path, access)
     refuse_restore(draft.view, path)
@@ -146,7 +146,7 @@ def bring_back(
 
 
 def _set_aside(draft: Draft, key: bytes) -> list[Version]:
-    """Keep the current versions of a path, and return them."""
+    """Save the current versions of a path as past versions, and return them."""
     entry = draft.entry(key)
     found = [one for one in _sorted(entry) if one.kind != Kind.DIRECTORY] if entry else []
     for one in found:
@@ -231,7 +231,7 @@ def _to_restore(data: bytes, entry: Entry | None) -> Entry:
 
 
 def _still_closed(old: Version, entry: Entry | None) -> Version:
-    """Return an old version so that its mode opens no copies of a file that was closed since."""
+    """Return an old version with the permission restrictions of the current file applied."""
     if entry is None or old.kind != Kind.FILE or not modes.has_mark(old.content_type):
         return old
     closed = visible_versions(entry).winner.closed

@@ -1,8 +1,8 @@
-"""Reads and writes the cluster's rules for snapshots: whether they may be made, and how long kept.
+"""Reads and writes the cluster's snapshot rules: whether snapshots are enabled, and retention.
 
 The rules are one JSON file in the system namespace, so they replicate to all nodes. They must be
-the same everywhere, since a deleted snapshot is deleted on all nodes. While the file is missing or
-cannot be read, no snapshot is deleted.
+the same everywhere, because deleting a snapshot deletes it on all nodes. No snapshot is deleted
+while the file is missing or unreadable.
 """
 
 from collections.abc import Callable
@@ -58,7 +58,7 @@ DEFAULT: Final = Lifecycle()
 
 
 def _read(repository: Repository, sight: Visible | None) -> Lifecycle:
-    """Return the rules in what is at `RECORD`; `DEFAULT` if they are missing or unreadable."""
+    """Decode the rules stored at `RECORD`; return `DEFAULT` if missing or unreadable."""
     if sight is None or sight.winner.kind != Kind.FILE or sight.winner.content.size > _MAX_SIZE:
         return DEFAULT
     try:
@@ -76,7 +76,7 @@ def lifecycle(repository: Repository) -> Lifecycle:
 def write_lifecycle(
     repository: Repository, change: Callable[[Lifecycle], Lifecycle], by: Intent
 ) -> "Future[Lifecycle]":
-    """Replace the rules for all nodes by what ``change`` makes of the current ones."""
+    """Apply ``change`` to the current rules, and store the result for all nodes."""
 
     def operation(draft: Draft) -> Lifecycle:
         rules = change(_read(repository, draft.live(RECORD)))
@@ -87,12 +87,12 @@ def write_lifecycle(
 
 
 def has_writes(repository: Repository, draft: Draft) -> bool:
-    """Whether snapshots may be made."""
+    """Whether creating snapshots is enabled."""
     return _read(repository, draft.view.sight(RECORD)).snapshot_writes_enabled
 
 
 def check_writes(repository: Repository, draft: Draft) -> None:
-    """Check that snapshots may be made. Raises `DeniedError` if they are switched off."""
+    """Raise `DeniedError` if creating snapshots is disabled."""
     if not has_writes(repository, draft):
         raise DeniedError(
             "snapshots are switched off, so nothing was changed;"

@@ -1,4 +1,4 @@
-"""States of the tree that a request reads or changes: the present one, one of the past, a fork."""
+"""Tree states that a request can read or change: the current tree, a past tree or a fork."""
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
@@ -17,25 +17,25 @@ T = TypeVar("T")
 
 
 class Revision(Protocol):
-    """A state of the tree; a `Repository` is the present one, and says what these do."""
+    """A state of the tree. `Repository` is the current state and documents these methods."""
 
     def view(self) -> View:
-        """Open a consistent view of it."""
+        """Open a consistent view of this revision."""
 
     def read(
         self, content: Content, start: int = 0, stop: int | None = None
     ) -> Iterator[bytes | memoryview]:
-        """Yield the checked bytes of one of its files."""
+        """Yield the verified bytes of a file in this revision."""
 
     def commit(self, operation: Callable[[Draft], T], by: Intent = OURS) -> "Future[T]":
-        """Run an operation on a draft of it."""
+        """Run an operation on a draft of this revision."""
 
     def dry_run(self, operation: Callable[[Draft], object], by: Intent = OURS) -> None:
         """Raise what `commit` would raise, and change nothing."""
 
 
 class PastRevision:
-    """A tree of the past, and that of its tombstones; read-only."""
+    """A read-only past tree, together with its tombstone tree."""
 
     def __init__(self, repository: Repository, trees: tuple[bytes, bytes]) -> None:
         self._repository = repository
@@ -50,7 +50,7 @@ class PastRevision:
     ) -> Iterator[bytes | memoryview]:
         """See `Revision`.
 
-        Raises `UnavailableError` if chunks of the file have not come here yet.
+        Raises `UnavailableError` if some chunks of the file have not reached this node yet.
         """
         is_limited = self._repository.placement.is_limited
         if not is_limited and self._repository.lacking([content])[0]:
@@ -68,12 +68,12 @@ class PastRevision:
         self._repository.dry_run(lambda draft: operation(self._draft(draft)), by)
 
     def _draft(self, _: Draft, /) -> Draft:
-        """Return a draft of this state, whose edits go to the draft of the present one."""
+        """Return a draft of this revision that forwards edits to the current tree's draft."""
         raise BadRequestError("the past cannot be written; make a fork of the snapshot")
 
 
 class ForkRevision(PastRevision):
-    """A fork: its changes on top of the tree it began with."""
+    """A fork: its changes layered over its base tree."""
 
     def __init__(self, repository: Repository, fork: Fork) -> None:
         super().__init__(repository, fork.trees)

@@ -1,7 +1,7 @@
-"""Makes, finds, renames and deletes snapshots and forks, when asked or by the cluster's rules.
+"""Creates, finds, renames and deletes snapshots and forks, on request or by cluster rules.
 
-Functions that take a draft run in the writer thread and need a commit of their own (`commit`
-below): they record the state of ``draft.view`` as the present tree.
+Functions that take a draft run in the writer thread. They need a separate commit (`commit` below),
+because they record the state of ``draft.view`` as the current tree.
 """
 
 from collections.abc import Callable, Iterable
@@ -45,11 +45,11 @@ T = TypeVar("T")
 Record = TypeVar("Record", Snapshot, Fork)
 
 MAX_NAME = 255
-"""Most bytes of a name."""
+"""Maximum length of a name, in bytes."""
 MAX_METADATA = 16 * 1024
-"""Most bytes of all keys and values in a snapshot's metadata."""
+"""Maximum total size of the keys and values in a snapshot's metadata, in bytes."""
 DELETE_MS: Final = 60_000
-"""Shortest time between two snapshots that are made before deletions."""
+"""Minimum interval between two snapshots that are created before deletions."""
 
 
 def snapshots(repository: Repository) -> list[Snapshot]:
@@ -85,10 +85,10 @@ def choose(records: Iterable[Record], text: str, what: str) -> Record:
 
 
 def check_name(name: str) -> str:
-    """Check that people can read a name, and that it can be part of a URL.
+    """Check that a name is readable and can be part of a URL.
 
-    Raises `BadRequestError` if it is empty, over 255 bytes, has a slash or a character that cannot
-    be seen, blanks at its ends, or could be taken for an id or a root.
+    Raises `BadRequestError` if the name is empty, exceeds 255 bytes, contains a slash or an
+    unprintable character, has surrounding whitespace, or could be mistaken for an id or a root.
     """
     if not name or not name.isprintable() or "/" in name or name != name.strip():
         raise BadRequestError("a name has at least one character, no slash, and no blanks around")
@@ -162,11 +162,11 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
 def change_trees(
     repository: Repository, draft: Draft, record: Snapshot | Fork, live: Edited, dead: Edited
 ) -> None:
-    """Give a snapshot or fork other trees, unless it has changed meanwhile."""
+    """Replace the trees of a snapshot or fork, unless its record has changed."""
     known = read_snapshots(draft.view, repository.read), read_forks(draft.view, repository.read)
     if not any(record in records for records in known):
         return
-    # In this commit, so that no garbage collection comes between the nodes and what needs them.
+    # Done in this commit, so that garbage collection cannot remove the still unreferenced nodes.
     repository.keep_everything()
     repository.trees.put({**live.made, **dead.made})
     root, graves = live.root.hex(), dead.root.hex()
@@ -219,9 +219,9 @@ def promote_fork(
         raise not_here(f"what the fork {fork.name} began with")
     before = auto_snapshot(repository, draft, "promote") if draft.inside(fork.folder) else None
     promoted = forking.promote(draft, fork)
-    if promoted.private:  # what it changed there would be lost with it
+    if promoted.private:  # deleting the fork would lose its changes to private folders
         return fork, before, promoted
-    # The tombstone of the record keeps that the fork was promoted, not abandoned.
+    # The record's tombstone shows that the fork was promoted, not abandoned.
     _save(repository, draft, msgspec.structs.replace(fork, is_promoted=True))
     forking.discard(draft, fork)
     return fork, before, promoted
@@ -238,7 +238,7 @@ def abandon_fork(repository: Repository, draft: Draft, text: str) -> Fork:
 
 
 def not_here(what: str) -> UnavailableError:
-    """Return the error for a tree or file that is still to be fetched from other nodes."""
+    """Return the error for a tree or file that has not been fetched from other nodes yet."""
     text = f"{what} is not all on this node yet; ask the node that made it, or try later"
     return UnavailableError(text)
 
@@ -291,7 +291,7 @@ def is_present(repository: Repository, draft: Draft, snapshot: Snapshot) -> bool
 
 
 def _keep(repository: Repository, draft: Draft, **fields: Any) -> Snapshot:  # noqa: ANN401
-    """Write a snapshot of the present tree, which has these other fields."""
+    """Write a snapshot of the current tree, with the given additional fields."""
     snapshot = Snapshot(
         id=randomness.token_hex(16),
         root=draft.view.head.root.hex(),
@@ -322,7 +322,7 @@ def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
 
 
 def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
-    """Whether the rules ask for a snapshot before a deletion made now. Blocking."""
+    """Whether the rules require a snapshot before a deletion made now. Blocking."""
     rules = lifecycle(repository)
     if not (rules.snapshot_before_delete and rules.snapshot_writes_enabled):
         return False
@@ -335,7 +335,7 @@ def wants_snapshot_before_delete(repository: Repository, now_ms: int) -> bool:
 
 
 def prune_snapshots(repository: Repository, now_ms: int) -> int:
-    """Delete the snapshots that are older than the rules keep; return their number. Blocking."""
+    """Delete the snapshots whose retention has expired, and return their number. Blocking."""
     retention = lifecycle(repository).snapshot_retention
     months = {"auto": retention.auto_months, "manual": retention.manual_months}
     found = [
@@ -351,10 +351,10 @@ def prune_snapshots(repository: Repository, now_ms: int) -> int:
 
 
 class KeptTree(NamedTuple):
-    """A tree of a snapshot, or one that a fork began with."""
+    """A tree of a snapshot, or the base tree of a fork."""
 
     root: bytes
-    name: str  # name for people, as in `snapshot monday`
+    name: str  # display name, such as `snapshot monday`
     is_grave: bool  # whether it is a tree of tombstones
     node: int  # id of the node that made the snapshot or fork
 

@@ -1,7 +1,7 @@
-"""Finds the versions that each path had at one time, from when each arrived and left.
+"""Finds the versions that each path had at a given time, from their start and end times.
 
-The sources are the present entries, the replaced versions (`storage.commit.past`), the sides of
-resolved conflicts (`storage.commit.given_up`) and the arrivals (`storage.commit.arrivals`).
+The sources are the current entries, the replaced versions (`storage.commit.past`), the sides of
+resolved conflicts and the arrival records (`storage.commit.arrivals`).
 """
 
 from collections import defaultdict
@@ -22,12 +22,12 @@ from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import View
 
 _SAME_CHANGE_MS: Final = 1000
-"""Most time between the stamps of a deletion and of what the same change keeps."""
+"""Maximum time between the stamps of a deletion and of the version that it saves."""
 
 
 @dataclass(slots=True)
 class Timeline:
-    """What is known of one path around a time."""
+    """The known versions of one path around a point in time."""
 
     when_ms: int
     present: list[PastVersion] = field(default_factory=list)  # the versions that were there
@@ -43,7 +43,7 @@ class Timeline:
         if one.written > self.when_ms:
             self.add(one)
             return
-        # A peer's record may end late: it says when that node heard of the change.
+        # A peer's record may end late, because it records when that node received the change.
         seen = one.version.vector
         self.present = [*(old for old in self.present if not covers(seen, old.version.dot)), one]
 
@@ -70,7 +70,7 @@ class Timeline:
 
     @property
     def was_deleted(self) -> bool:
-        """Whether a deletion is the last thing that is known from before the time."""
+        """Whether the last known event before that time is a deletion."""
         last = self.replaced
         earliest = 1 if last is None else max(last.written, last.until - _SAME_CHANGE_MS)
         return self.deleted_ms >= earliest
@@ -112,7 +112,7 @@ def _add_entry(line: Timeline, key: bytes, entry: Entry, arrivals: Arrivals) -> 
         if version.deleted:
             held = replace(version, deleted=False)
             line.add(PastVersion(held, version.updated, "deleted", line.ended_ms, arrival))
-        # One that another has overruled was kept as replaced.
+        # A version that another version superseded was saved as replaced.
         elif any(is_same_state(version, shown) for shown in (sight.winner, *sight.losers)):
             arrival = arrival or Arrival(version.updated, not version.vector)
             line.add_current(PastVersion(version, version.updated, "replaced", arrival=arrival))
@@ -132,7 +132,7 @@ def _as_ranked(one: PastVersion, when_ms: int) -> Version:
     version = one.version
     if version.updated > when_ms:  # it holds the state of an earlier version
         version = replace(version, stamp=make_stamp(one.written), base=b"")
-    # Readers saw it, so it must not count as a new empty file, which content overrules.
+    # The version was visible, so it must not rank as a new empty file, which loses to content.
     return replace(version, base=NO_BYTES) if version.content.hash == NO_BYTES else version
 
 
