@@ -196,7 +196,7 @@ class _Run:
                 self.found.add("snapshot", None, "its tree is not here", kept.name)
                 continue
             for key, data in self._walk(kept.root, kept.name):
-                self._check(key, data, kept.name, is_grave=kept.is_grave)
+                self._check(key, data, kept.name, is_grave=kept.is_tombstone_tree)
             if self._absent and kept.name not in self.found.awaited:
                 self.found.awaited.append(kept.name)
         self._absent = None

@@ -355,7 +355,7 @@ class KeptTree(NamedTuple):
 
     root: bytes
     name: str  # display name, such as `snapshot monday`
-    is_grave: bool  # whether it is a tree of tombstones
+    is_tombstone_tree: bool  # whether it is a tree of tombstones
     node: int  # id of the node that made the snapshot or fork
 
 
