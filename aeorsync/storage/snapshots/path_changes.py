@@ -201,7 +201,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
             yield FileChange(previous.until, key, "changed", dots.NOBODY, "overwritten")
         if arrival := _arrival(key, previous, one):
             is_deleted = one.end == "deleted" and arrival.action != "restored"
-            yield replace(arrival, author=_writer(one, versions)) if is_deleted else arrival
+            yield replace(arrival, author=_author_of_deleted(one, versions)) if is_deleted else arrival
         if deletion is not None and not (following and _is_save(one, following)):
             yield deletion
         previous = one
@@ -253,7 +253,7 @@ def _is_save(gone: PastVersion, following: PastVersion) -> bool:
     )
 
 
-def _writer(deleted: PastVersion, versions: list[PastVersion]) -> int:
+def _author_of_deleted(deleted: PastVersion, versions: list[PastVersion]) -> int:
     """Return the author of a deleted version, taken from its tombstone's version vector."""
     known = {one.version.dot for one in versions}
     authors = {dots.author(n) for i, n in deleted.version.vector if (i, n) not in known}
