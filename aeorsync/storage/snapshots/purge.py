@@ -151,7 +151,7 @@ def has_traces(
     return any(has_any(trace, seen, current) and applies(*trace) for trace in found)
 
 
-def take_out(
+def remove_purged_versions(
     repository: Repository,
     record: Snapshot | Fork,
     path: TreePath,
