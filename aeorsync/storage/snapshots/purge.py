@@ -171,7 +171,7 @@ def remove_purged_versions(
                 root,
                 read,
                 {
-                    key: _rest(key, entry, seen, current)
+                    key: _remaining_entry(key, entry, seen, current)
                     for key, entry in traces(root, read, path)
                     if applies(key, entry)
                 },
@@ -182,7 +182,7 @@ def remove_purged_versions(
         commit(repository, change).result()
 
 
-def _rest(key: bytes, entry: Entry, seen: Knowledge, current: Current) -> bytes | None:
+def _remaining_entry(key: bytes, entry: Entry, seen: Knowledge, current: Current) -> bytes | None:
     """Return the encoded remainder of an entry after a purge, or None if nothing remains."""
     stays = Entry(tuple(one for one in entry.versions if not is_seen(key, one, seen, current)))
     if not stays.versions or visible_versions(stays).is_live != visible_versions(entry).is_live:
