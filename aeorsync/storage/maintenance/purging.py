@@ -31,7 +31,7 @@ from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, say_left
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.purge import has_traces, name_of, remove_purged_versions
+from aeorsync.storage.snapshots.purge import has_traces, describe_trees, remove_purged_versions
 from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, Fork, Snapshot, read_every
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
@@ -162,7 +162,7 @@ class Purging:
                 continue
             if not self._repository.has_trees(record.trees):
                 self._awaited.add(record.trees)
-                awaited = f"{name_of(record)} is not all there yet"
+                awaited = f"{describe_trees(record)} is not all there yet"
                 continue
             has = partial(has_traces, view, record, purge.path, purge.seen, current=purge.current)
             if not has():

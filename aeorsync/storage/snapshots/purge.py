@@ -96,7 +96,7 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
             if not repository.has_trees(record.trees):
-                raise not_here(name_of(record))
+                raise not_here(describe_trees(record))
             if findings.add(traces_in(view.at(*record.trees), path), in_snapshots):
                 names.append(record.name)
         if not (is_there or names):
@@ -190,7 +190,7 @@ def _remaining_entry(key: bytes, entry: Entry, seen: Knowledge, current: Current
     return encode_entry(stays)
 
 
-def name_of(record: Snapshot | Fork) -> str:
+def describe_trees(record: Snapshot | Fork) -> str:
     """Return a description of a snapshot's or fork's trees for use in messages."""
     if isinstance(record, Snapshot):
         return f"the snapshot {record.name}"
