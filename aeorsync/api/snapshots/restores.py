@@ -144,7 +144,7 @@ async def restore_past_version(
 
     def operation(draft: Draft) -> list[Kept] | None:
         require(draft)
-        replaced = restore.bring_back(draft, path, version, access)
+        replaced = restore.restore_discarded_version(draft, path, version, access)
         return None if replaced is None else retained_versions(draft, path, replaced)
 
     return await call.commit(

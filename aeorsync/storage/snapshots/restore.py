@@ -120,7 +120,7 @@ def restore_version(
     return _carry_out(repository, draft, plan, parent(path))
 
 
-def bring_back(
+def restore_discarded_version(
     draft: Draft, path: TreePath, version: Version, access: Access
 ) -> list[Version] | None:
     """Restore a version that was discarded in a conflict.
