@@ -138,14 +138,14 @@ def restore_discarded_version(
     if _states(entry) == _states(state):
         return None
     _refuse_folder(draft, path)
-    replaced = _set_aside(draft, key)
+    replaced = _save_current_versions(draft, key)
     if parent(path) != ROOT:
         make_folder(draft, parent(path))
     draft.write(path, state_of(version, base=restored_base(entry, [version])))
     return replaced
 
 
-def _set_aside(draft: Draft, key: bytes) -> list[Version]:
+def _save_current_versions(draft: Draft, key: bytes) -> list[Version]:
     """Save the current versions of a path as past versions, and return them."""
     entry = draft.entry(key)
     found = [one for one in _sorted(entry) if one.kind != Kind.DIRECTORY] if entry else []
@@ -179,7 +179,7 @@ def _carry_out(
         return Restored(0, private=private)
     before, replaced = None, []
     if _is_one_file(plan) and not has_writes(repository, draft):
-        replaced = _set_aside(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
+        replaced = _save_current_versions(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
     else:
         before = auto_snapshot(repository, draft, "restore", by).name
     if folder != ROOT:
