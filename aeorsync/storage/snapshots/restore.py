@@ -83,7 +83,7 @@ def restore_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> Re
         for key, _, data in repository.differences(draft.view.head.root, snapshot.trees[0])
         if not is_system_key(key)
     ]
-    return _carry_out(repository, draft, plan, by=snapshot)
+    return _apply_plan(repository, draft, plan, by=snapshot)
 
 
 def restore_path(
@@ -102,7 +102,7 @@ def restore_path(
     if draft.live(path) is not None:
         is_now.add(to_key(path))
     plan = [(key, was.get(key)) for key in sorted(is_now | was.keys())]
-    return _carry_out(repository, draft, plan, parent(path))
+    return _apply_plan(repository, draft, plan, parent(path))
 
 
 def restore_version(
@@ -117,7 +117,7 @@ def restore_version(
     refuse_restore(draft.view, path)
     _refuse_folder(draft, path)
     plan: _Plan = [(to_key(path), encode_entry(Entry((version,))))]
-    return _carry_out(repository, draft, plan, parent(path))
+    return _apply_plan(repository, draft, plan, parent(path))
 
 
 def restore_discarded_version(
@@ -165,7 +165,7 @@ _Plan: TypeAlias = list[tuple[bytes, bytes | None]]
 """Keys with the encoded entry to restore at each; None to delete the path."""
 
 
-def _carry_out(
+def _apply_plan(
     repository: Repository,
     draft: Draft,
     plan: _Plan,
