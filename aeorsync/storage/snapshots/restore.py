@@ -133,7 +133,7 @@ def restore_discarded_version(
     refuse_restore(draft.view, path)
     key = to_key(path)
     entry = draft.entry(key)
-    version = _still_closed(version, entry)
+    version = _with_current_restrictions(version, entry)
     state = Entry((version,))
     if _states(entry) == _states(state):
         return None
@@ -227,10 +227,10 @@ def _differs(entry: Entry | None, data: bytes | None) -> bool:
 
 def _to_restore(data: bytes, entry: Entry | None) -> Entry:
     """Return an encoded entry as it is restored over the present one."""
-    return Entry(tuple(_still_closed(old, entry) for old in decode_entry(data).versions))
+    return Entry(tuple(_with_current_restrictions(old, entry) for old in decode_entry(data).versions))
 
 
-def _still_closed(old: Version, entry: Entry | None) -> Version:
+def _with_current_restrictions(old: Version, entry: Entry | None) -> Version:
     """Return an old version with the permission restrictions of the current file applied."""
     if entry is None or old.kind != Kind.FILE or not modes.has_mark(old.content_type):
         return old
