@@ -60,7 +60,7 @@ def contents_at(
 ) -> Iterator[Content]:
     """Yield the contents that `restore_path` would write, for an availability check."""
     with repository.view().at(*trees) as then:
-        for _, data in _at(then, path):
+        for _, data in _live_entries_at(then, path):
             yield from _contents(data)
 
 
@@ -69,7 +69,7 @@ def _contents(data: bytes) -> Iterator[Content]:
     return (version.content for version in decode_entry(data).versions if not version.deleted)
 
 
-def _at(view: View, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
+def _live_entries_at(view: View, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
     """Yield the keys and live entries at a path and below it."""
     if (own := view.live_data(to_key(path))) is not None:
         yield to_key(path), own
@@ -95,7 +95,7 @@ def restore_path(
     is in place of a parent folder.
     """
     refuse_restore(draft.view, path)
-    was = dict(_at(draft.view.at(*trees), path))
+    was = dict(_live_entries_at(draft.view.at(*trees), path))
     if not was:
         raise NotFoundError(f"{path} was not there")
     is_now = set(draft.inside(path))
