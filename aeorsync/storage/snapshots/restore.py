@@ -29,7 +29,7 @@ from aeorsync.storage.commit import confirmations, past
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.retention import has_writes
+from aeorsync.storage.snapshots.retention import snapshots_enabled
 from aeorsync.storage.snapshots.snapshots import auto_snapshot
 from aeorsync.storage.tree.private_folders import refuse_restore, spared
 from aeorsync.storage.tree.snapshot_records import Snapshot
@@ -178,7 +178,7 @@ def _apply_plan(
     if not steps:
         return Restored(0, private=private)
     before, replaced = None, []
-    if _is_one_file(plan) and not has_writes(repository, draft):
+    if _is_one_file(plan) and not snapshots_enabled(repository, draft):
         replaced = _save_current_versions(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
     else:
         before = auto_snapshot(repository, draft, "restore", by).name

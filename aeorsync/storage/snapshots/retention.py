@@ -86,14 +86,14 @@ def write_lifecycle(
     return repository.commit(operation, by)
 
 
-def has_writes(repository: Repository, draft: Draft) -> bool:
+def snapshots_enabled(repository: Repository, draft: Draft) -> bool:
     """Whether creating snapshots is enabled."""
     return _read(repository, draft.view.sight(RECORD)).snapshot_writes_enabled
 
 
 def check_writes(repository: Repository, draft: Draft) -> None:
     """Raise `DeniedError` if creating snapshots is disabled."""
-    if not has_writes(repository, draft):
+    if not snapshots_enabled(repository, draft):
         raise DeniedError(
             "snapshots are switched off, so nothing was changed;"
             " PUT /system/lifecycle switches them on"
