@@ -91,7 +91,7 @@ def snapshots_enabled(repository: Repository, draft: Draft) -> bool:
     return _read(repository, draft.view.sight(RECORD)).snapshot_writes_enabled
 
 
-def check_writes(repository: Repository, draft: Draft) -> None:
+def require_snapshots_enabled(repository: Repository, draft: Draft) -> None:
     """Raise `DeniedError` if creating snapshots is disabled."""
     if not snapshots_enabled(repository, draft):
         raise DeniedError(

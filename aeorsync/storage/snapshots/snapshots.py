@@ -28,7 +28,7 @@ from aeorsync.storage.records.followed import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import Promoted
-from aeorsync.storage.snapshots.retention import check_writes, lifecycle
+from aeorsync.storage.snapshots.retention import require_snapshots_enabled, lifecycle
 from aeorsync.storage.tree.snapshot_records import (
     SNAPSHOTS,
     Fork,
@@ -119,7 +119,7 @@ def make_snapshot(
     Raises `ConflictError` if a snapshot of another state has the name, and `DeniedError` if
     snapshots are switched off.
     """
-    check_writes(repository, draft)
+    require_snapshots_enabled(repository, draft)
     for known in read_snapshots(draft.view, repository.read):
         if known.name != name:
             continue
@@ -138,7 +138,7 @@ def auto_snapshot(
     for a scheduled one. ``by`` is the snapshot to which the whole tree is about to be restored, if
     any. Raises `DeniedError` if snapshots are switched off.
     """
-    check_writes(repository, draft)
+    require_snapshots_enabled(repository, draft)
     when = datetime.fromtimestamp(draft.now_ms / 1000, UTC).isoformat(" ", "milliseconds")
     before = f"pre-{reason} " if reason else ""
     name = f"auto-{before}{when.removesuffix('+00:00')}"
