@@ -27,7 +27,7 @@ from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import (
     Fork,
     Snapshot,
-    choose,
+    find_record,
     forks,
     kept_roots,
     not_here,
@@ -84,7 +84,7 @@ def in_fork(node: Node, fork: Fork) -> Node:
 
 def find_fork(node: Node, text: str) -> Fork:
     """Return the fork with this id or name, if this node has its whole tree. Blocking."""
-    fork = choose(forks(node.repository), text, "fork")
+    fork = find_record(forks(node.repository), text, "fork")
     if not node.repository.has_trees(fork.trees):
         raise not_here(f"the base of the fork {text}")
     return fork
@@ -92,7 +92,7 @@ def find_fork(node: Node, text: str) -> Fork:
 
 def find_snapshot(node: Node, text: str) -> Snapshot:
     """Return the snapshot with this id, name or root, if this node has its tree. Blocking."""
-    snapshot = choose(snapshots(node.repository), text, "snapshot")
+    snapshot = find_record(snapshots(node.repository), text, "snapshot")
     if not node.repository.has_trees(snapshot.trees):
         raise not_here(f"the snapshot {text}")
     return snapshot

@@ -64,7 +64,7 @@ def forks(repository: Repository) -> list[Fork]:
         return read_forks(view, repository.read)
 
 
-def choose(records: Iterable[Record], text: str, what: str) -> Record:
+def find_record(records: Iterable[Record], text: str, what: str) -> Record:
     """Return the record with this id, else with this name, else the latest with this root.
 
     ``what`` is the word for such a record in errors. Raises `NotFoundError` if there is none,
@@ -152,7 +152,7 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
     Raises `ConflictError` if another snapshot has the new name.
     """
     known = read_snapshots(draft.view, repository.read)
-    chosen = choose(known, text, "snapshot")
+    chosen = find_record(known, text, "snapshot")
     if any(other.name == name and other.id != chosen.id for other in known):
         raise ConflictError(f"there is a snapshot {name} already")
     _save(repository, draft, msgspec.structs.replace(chosen, name=name))
@@ -175,7 +175,7 @@ def change_trees(
 
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
     """Delete a snapshot on all nodes; garbage collection removes the files that only it had."""
-    chosen = choose(read_snapshots(draft.view, repository.read), text, "snapshot")
+    chosen = find_record(read_snapshots(draft.view, repository.read), text, "snapshot")
     delete_record(draft, chosen.path)
     return chosen
 
@@ -190,7 +190,7 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
     head = draft.view.head
     root, graves, based_on = head.root.hex(), head.graves.hex(), ""
     if base:
-        snapshot = choose(read_snapshots(draft.view, repository.read), base, "snapshot")
+        snapshot = find_record(read_snapshots(draft.view, repository.read), base, "snapshot")
         root, graves, based_on = snapshot.root, snapshot.graves, snapshot.name
     repository.keep_everything()
     fork = Fork(
@@ -214,7 +214,7 @@ def promote_fork(
     Returns the fork, the snapshot made before (None when the fork has no changes), and the result.
     Raises `UnavailableError` if the tree it began with is incomplete here.
     """
-    fork = choose(read_forks(draft.view, repository.read), text, "fork")
+    fork = find_record(read_forks(draft.view, repository.read), text, "fork")
     if not repository.has_trees(fork.trees):
         raise not_here(f"what the fork {fork.name} began with")
     before = auto_snapshot(repository, draft, "promote") if draft.inside(fork.folder) else None
@@ -229,7 +229,7 @@ def promote_fork(
 
 def abandon_fork(repository: Repository, draft: Draft, text: str) -> Fork:
     """Delete a fork and its changes."""
-    fork = choose(read_forks(draft.view, repository.read), text, "fork")
+    fork = find_record(read_forks(draft.view, repository.read), text, "fork")
     forking.discard(draft, fork)
     return fork
 

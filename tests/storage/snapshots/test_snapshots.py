@@ -7,7 +7,7 @@ from aeorsync.core.paths import join
 from aeorsync.errors import ConflictError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import contents_of_tree
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, choose, kept_roots, snapshots
+from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, find_record, kept_roots, snapshots
 from tests.storage.shortcuts import put_record, snapshot, tree_nodes
 from tests.support.repositories import pull, put, put_many
 
@@ -50,8 +50,8 @@ def test_two_snapshots_of_one_name_are_both_kept_and_told_apart_by_id(
     pull(node, other)
     assert {one.id for one in snapshots(node)} == {mine.id, theirs.id}
     with pytest.raises(ConflictError, match="use an id"):
-        choose(snapshots(node), "s", "snapshot")
-    assert choose(snapshots(node), mine.id, "snapshot") == mine
+        find_record(snapshots(node), "s", "snapshot")
+    assert find_record(snapshots(node), mine.id, "snapshot") == mine
 
 
 def test_what_a_tree_has_is_read_though_others_write_meanwhile(
