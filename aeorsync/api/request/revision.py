@@ -30,7 +30,7 @@ from aeorsync.storage.snapshots.snapshots import (
     find_record,
     forks,
     kept_roots,
-    not_here,
+    not_replicated_error,
     snapshots,
 )
 
@@ -86,7 +86,7 @@ def find_fork(node: Node, text: str) -> Fork:
     """Return the fork with this id or name, if this node has its whole tree. Blocking."""
     fork = find_record(forks(node.repository), text, "fork")
     if not node.repository.has_trees(fork.trees):
-        raise not_here(f"the base of the fork {text}")
+        raise not_replicated_error(f"the base of the fork {text}")
     return fork
 
 
@@ -94,7 +94,7 @@ def find_snapshot(node: Node, text: str) -> Snapshot:
     """Return the snapshot with this id, name or root, if this node has its tree. Blocking."""
     snapshot = find_record(snapshots(node.repository), text, "snapshot")
     if not node.repository.has_trees(snapshot.trees):
-        raise not_here(f"the snapshot {text}")
+        raise not_replicated_error(f"the snapshot {text}")
     return snapshot
 
 
@@ -123,7 +123,7 @@ def find_root(
     if root not in kept_roots(node.repository):
         raise NotFoundError("there is no such version")
     if not node.repository.has_trees((root, EMPTY)):
-        raise not_here("this version")
+        raise not_replicated_error("this version")
     return root, EMPTY
 
 

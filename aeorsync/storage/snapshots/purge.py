@@ -27,7 +27,7 @@ from aeorsync.storage.changes.purge import (
     traces_in,
 )
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import change_trees, commit, not_here
+from aeorsync.storage.snapshots.snapshots import change_trees, commit, not_replicated_error
 from aeorsync.storage.tree.snapshot_records import FORKS, Fork, Snapshot, path_in_fork, read_every
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -96,7 +96,7 @@ def survey(repository: Repository, path: TreePath, *, old_versions: bool = False
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
             if not repository.has_trees(record.trees):
-                raise not_here(describe_trees(record))
+                raise not_replicated_error(describe_trees(record))
             if findings.add(traces_in(view.at(*record.trees), path), in_snapshots):
                 names.append(record.name)
         if not (is_there or names):

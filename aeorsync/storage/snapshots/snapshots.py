@@ -216,7 +216,7 @@ def promote_fork(
     """
     fork = find_record(read_forks(draft.view, repository.read), text, "fork")
     if not repository.has_trees(fork.trees):
-        raise not_here(f"what the fork {fork.name} began with")
+        raise not_replicated_error(f"what the fork {fork.name} began with")
     before = auto_snapshot(repository, draft, "promote") if draft.inside(fork.folder) else None
     promoted = forking.promote(draft, fork)
     if promoted.private:  # deleting the fork would lose its changes to private folders
@@ -237,7 +237,7 @@ def abandon_fork(repository: Repository, draft: Draft, text: str) -> Fork:
 # Shared functions
 
 
-def not_here(what: str) -> UnavailableError:
+def not_replicated_error(what: str) -> UnavailableError:
     """Return the error for a tree or file that has not been fetched from other nodes yet."""
     text = f"{what} is not all on this node yet; ask the node that made it, or try later"
     return UnavailableError(text)
