@@ -123,7 +123,7 @@ def make_snapshot(
     for known in read_snapshots(draft.view, repository.read):
         if known.name != name:
             continue
-        if is_present(repository, draft, known):
+        if matches_current_tree(repository, draft, known):
             return known, True
         raise ConflictError(f"there is a snapshot {name} already")
     return _keep(repository, draft, name=name, metadata=metadata), False
@@ -282,7 +282,7 @@ def commit(
     return future
 
 
-def is_present(repository: Repository, draft: Draft, snapshot: Snapshot) -> bool:
+def matches_current_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> bool:
     """Whether nothing has changed since a snapshot, except in the system namespace."""
     if not repository.has_trees(snapshot.trees):
         return False
@@ -316,7 +316,7 @@ def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
     Raises `DeniedError` if snapshots are switched off.
     """
     known = read_snapshots(draft.view, repository.read)
-    if known and is_present(repository, draft, known[-1]):
+    if known and matches_current_tree(repository, draft, known[-1]):
         return None
     return auto_snapshot(repository, draft, "")
 
