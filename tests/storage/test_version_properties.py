@@ -50,7 +50,9 @@ class World:
         return snapshots.find_record(snapshots.snapshots(self.node), name, "snapshot")
 
     def forked(self, name: str) -> ForkRevision:
-        return ForkRevision(self.node, snapshots.find_record(snapshots.forks(self.node), name, "fork"))
+        return ForkRevision(
+            self.node, snapshots.find_record(snapshots.forks(self.node), name, "fork")
+        )
 
     def put(self, _: str, path: str) -> None:
         put(self.node, path, data := self.draw.randbytes(8))

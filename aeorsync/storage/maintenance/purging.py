@@ -31,7 +31,7 @@ from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, say_left
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.purge import has_traces, describe_trees, remove_purged_versions
+from aeorsync.storage.snapshots.purge import describe_trees, has_traces, remove_purged_versions
 from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, Fork, Snapshot, read_every
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
@@ -189,7 +189,9 @@ class Purging:
         for record in found.records if rewrites else ():
             with self._repository.view() as view:
                 applies = self._scope(purge, view).applies_to
-                remove_purged_versions(self._repository, record, purge.path, purge.seen, applies, purge.current)
+                remove_purged_versions(
+                    self._repository, record, purge.path, purge.seen, applies, purge.current
+                )
 
     def _collect(self, due: Sequence[Purge]) -> bool:
         """Collect the bytes of purged files; return False if some have to stay for now."""

@@ -201,7 +201,11 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
             yield FileChange(previous.until, key, "changed", dots.NOBODY, "overwritten")
         if arrival := _arrival(key, previous, one):
             is_deleted = one.end == "deleted" and arrival.action != "restored"
-            yield replace(arrival, author=_author_of_deleted(one, versions)) if is_deleted else arrival
+            yield (
+                replace(arrival, author=_author_of_deleted(one, versions))
+                if is_deleted
+                else arrival
+            )
         if deletion is not None and not (following and _is_save(one, following)):
             yield deletion
         previous = one

@@ -179,7 +179,9 @@ def _apply_plan(
         return Restored(0, private=private)
     before, replaced = None, []
     if _is_one_file(plan) and not snapshots_enabled(repository, draft):
-        replaced = _save_current_versions(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
+        replaced = (
+            _save_current_versions(draft, plan[0][0]) if draft.live(from_key(plan[0][0])) else []
+        )
     else:
         before = auto_snapshot(repository, draft, "restore", by).name
     if folder != ROOT:
@@ -227,7 +229,9 @@ def _differs(entry: Entry | None, data: bytes | None) -> bool:
 
 def _to_restore(data: bytes, entry: Entry | None) -> Entry:
     """Return an encoded entry as it is restored over the present one."""
-    return Entry(tuple(_with_current_restrictions(old, entry) for old in decode_entry(data).versions))
+    return Entry(
+        tuple(_with_current_restrictions(old, entry) for old in decode_entry(data).versions)
+    )
 
 
 def _with_current_restrictions(old: Version, entry: Entry | None) -> Version:

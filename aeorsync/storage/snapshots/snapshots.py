@@ -28,7 +28,7 @@ from aeorsync.storage.records.followed import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
 from aeorsync.storage.snapshots.forks import Promoted
-from aeorsync.storage.snapshots.retention import require_snapshots_enabled, lifecycle
+from aeorsync.storage.snapshots.retention import lifecycle, require_snapshots_enabled
 from aeorsync.storage.tree.snapshot_records import (
     SNAPSHOTS,
     Fork,
@@ -126,7 +126,7 @@ def make_snapshot(
         if matches_current_tree(repository, draft, known):
             return known, True
         raise ConflictError(f"there is a snapshot {name} already")
-    return _keep(repository, draft, name=name, metadata=metadata), False
+    return _write_snapshot(repository, draft, name=name, metadata=metadata), False
 
 
 def auto_snapshot(
@@ -143,7 +143,9 @@ def auto_snapshot(
     before = f"pre-{reason} " if reason else ""
     name = f"auto-{before}{when.removesuffix('+00:00')}"
     restored = None if by is None else (by.name, by.root)
-    return _keep(repository, draft, name=name, kind="auto", reason=reason, restored=restored)
+    return _write_snapshot(
+        repository, draft, name=name, kind="auto", reason=reason, restored=restored
+    )
 
 
 def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) -> Snapshot:
@@ -290,7 +292,7 @@ def matches_current_tree(repository: Repository, draft: Draft, snapshot: Snapsho
     return all(is_system_key(key) for key, _, _ in changed)
 
 
-def _keep(repository: Repository, draft: Draft, **fields: Any) -> Snapshot:  # noqa: ANN401
+def _write_snapshot(repository: Repository, draft: Draft, **fields: Any) -> Snapshot:  # noqa: ANN401
     """Write a snapshot of the current tree, with the given additional fields."""
     snapshot = Snapshot(
         id=randomness.token_hex(16),

@@ -185,7 +185,13 @@ class World:
         with node.view() as view:
             past = sorted(past_versions(view, path), key=lambda one: one.until)
         if past:
-            do(node, restore.restore_discarded_version, path, self.random.choice(past).version, EVERYTHING)
+            do(
+                node,
+                restore.restore_discarded_version,
+                path,
+                self.random.choice(past).version,
+                EVERYTHING,
+            )
 
     def do_restore_a_snapshot(self, node: Repository) -> None:
         saved = snapshots.snapshots(node)

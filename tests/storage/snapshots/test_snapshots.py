@@ -7,7 +7,13 @@ from aeorsync.core.paths import join
 from aeorsync.errors import ConflictError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import contents_of_tree
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, Snapshot, find_record, kept_roots, snapshots
+from aeorsync.storage.snapshots.snapshots import (
+    SNAPSHOTS,
+    Snapshot,
+    find_record,
+    kept_roots,
+    snapshots,
+)
 from tests.storage.shortcuts import put_record, snapshot, tree_nodes
 from tests.support.repositories import pull, put, put_many
 
