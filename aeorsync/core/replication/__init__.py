@@ -1,1 +1,1 @@
-"""Records that nodes keep of each other: cursors, known versions, states of links. Pure."""
+"""Pure data types for replication: cursors, known versions and peer connection states."""

@@ -53,7 +53,7 @@ _Key = Annotated[bytes, msgspec.Meta(max_length=MAX_PATH)]
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
     """The position of a reader."""
 
-    epoch: _U64  # run of the database that gave `seq` out (`Repository.epoch`)
+    epoch: _U64  # run of the database that issued `seq` (`Repository.epoch`)
     seq: _U64  # a row of its feed
     phase: Phase = Phase.FEED
     key: _Key = b""  # last tree key that was listed; empty in the feed, and where a listing begins
@@ -64,16 +64,16 @@ _decoder = msgspec.msgpack.Decoder(Cursor)
 
 
 def print_cursor(cursor: Cursor, mark: str = "") -> str:
-    """Return the text that nodes exchange; ``mark`` names the filter the reader is under."""
+    """Format a cursor for exchange between nodes. ``mark`` identifies the reader's filter."""
     text = base64.urlsafe_b64encode(_encode(cursor)).rstrip(b"=").decode()
     return f"{text}.{mark}" if mark else text
 
 
 def parse_cursor(text: str, mark: str = "") -> Cursor | None:
-    """Return the cursor that `print_cursor` printed; None for any other text.
+    """Parse the output of `format_cursor`. Return None for any other text.
 
-    Returns None for a cursor with another mark, too: its filter hid changes that the reader has to
-    get now. A cursor without a mark is valid under every filter.
+    A cursor with a different mark also yields None, because its filter hid changes that the reader
+    now needs. A cursor without a mark is valid under every filter.
     """
     plain, _, theirs = text.partition(".")
     if len(plain) > _MAX_PRINTED or len(plain) % 4 == 1 or not _PRINTED.match(plain):

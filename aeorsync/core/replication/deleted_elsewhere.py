@@ -1,20 +1,20 @@
-"""Decides whether a file counts as deleted since another node has deleted it. Pure.
+"""Decides whether a file counts as deleted because another node deleted it.
 
-`cluster.members.absence` asks this for a node that was away for long, or joins another cluster
-with its files, before it exchanges anything. From then on causality decides (`core.merge`).
+`cluster.members.absence` calls this before any exchange, for a node that was offline for a long
+time or that joins another cluster with its files. After that, causality decides (`core.merge`).
 
-A deletion counts where its author could be heard. Two nodes that were in different clusters could
-not hear each other, so what one deleted is no deletion on the other (`apart`):
+A deletion applies only to nodes that could have received it. Nodes in different clusters could not
+communicate, so a deletion on one does not automatically apply to the other (``apart``):
 
-    the other node has         it knew the file    apart    then
-    ------------------         ----------------    -----    ----
-    nothing                    no                           it stays: that node never had it
-    nothing                    yes                          somebody decides: it was deleted there,
-                                                            and the deletion has been forgotten
-    a deletion that does not                                it stays, perhaps as a conflict
+    the other node has         it knew the file    apart    outcome
+    ------------------         ----------------    -----    -------
+    nothing                    no                           kept: that node never had the file
+    nothing                    yes                          a user decides: the file was deleted
+                                                            there, and the tombstone is gone
+    a deletion that does not                                kept, possibly as a conflict
     replace the file
-    another deletion                               no       it is deleted
-    another deletion                               yes      somebody decides
+    any other deletion                             no       deleted
+    any other deletion                             yes      a user decides
 """
 
 from enum import Enum
@@ -25,7 +25,7 @@ from aeorsync.core.versions import Entry
 
 
 class Fate(Enum):
-    """What becomes of a file."""
+    """The outcome for a file that another node does not have."""
 
     STAYS = "stays"
     DELETED = "deleted"
@@ -33,10 +33,10 @@ class Fate(Enum):
 
 
 def fate_of(file: Entry, deletion: Entry | None, known: Knowledge, *, apart: bool) -> Fate:
-    """Decide what becomes of a file that another node does not have.
+    """Decide the outcome for a file that another node does not have.
 
-    ``deletion`` is what that node has in its place, None for nothing, and ``known`` what it knows.
-    ``apart`` says whether the two were in different clusters until now.
+    ``deletion`` is that node's entry for the path, or None. ``known`` is that node's knowledge.
+    ``apart`` is true if the two nodes were in different clusters until now.
     """
     if deletion is None:
         return Fate.ASKED if knows(known, file) else Fate.STAYS

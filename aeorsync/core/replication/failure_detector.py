@@ -1,18 +1,19 @@
-"""Judges from the signs of life of a node whether it is there. Does no I/O.
+"""A phi accrual failure detector, which infers a node's availability from its heartbeats.
 
-    active       it has been heard as expected
-    suspected    it has been silent for unlikely long
-    failed       it has been suspected for `DetectorSettings.confirmation_s`; the next sign of life
-                 makes it active again
+    active       heartbeats arrive as expected
+    suspected    the node has been silent for an improbably long time
+    failed       the node has been suspected for `DetectorSettings.confirmation_s`; the next
+                 heartbeat makes it active again
 
-A sign of life says how soon the next one is due. How unlikely a silence is, *phi* tells, from the
-pauses between the last signs: a node that is there is silent for so long once in 10 ** phi pauses.
-That adapts itself to the line. Three things keep it from being rash:
+Each heartbeat states when the next one is due. *Phi* measures how improbable a silence is, based
+on recent heartbeat intervals: a live node is silent that long once in 10 ** phi intervals. The
+detector thus adapts to the network. It does no I/O. Three rules prevent false alarms:
 
-- `PATIENCE` signs may be missing before phi counts. Else, after an hour of regular ones, the first
-  that is late by half a second would raise it above 8.
-- With few pauses phi grows evenly, and reaches the threshold after `DetectorSettings.suspicion_s`.
-- Time in which this node itself did not listen does not count (`FailureDetector.excuse`).
+- `TOLERATED_MISSES` heartbeats may be missed before phi counts. Otherwise, after an hour of
+  regular heartbeats, a delay of half a second would raise phi above 8.
+- With few samples, phi grows linearly and reaches the threshold after
+  `DetectorSettings.suspicion_s`.
+- Time during which the local node was not listening is ignored (`FailureDetector.discount_pause`).
 """
 
 from collections import deque
@@ -23,15 +24,15 @@ from typing import Final
 import msgspec
 
 PATIENCE: Final = 2
-"""Signs of life in a row that may be lost or late without any meaning."""
+"""Number of consecutive heartbeats that may be lost or late without effect."""
 MAX_PHI: Final = 300.0
-"""Smaller probabilities are no numbers."""
+"""The upper limit of phi. Smaller probabilities cannot be represented."""
 _FEW: Final = 10
-"""With fewer pauses than this, nothing is known of how even the line is."""
+"""Minimum number of intervals needed to estimate their variation."""
 
 
 class Presence(Enum):
-    """Whether a node is there; the value is what users see."""
+    """The availability of a node. The value is displayed to users."""
 
     ACTIVE = "active"
     SUSPECTED = "suspected"
@@ -40,60 +41,60 @@ class Presence(Enum):
 
 
 class DetectorSettings(msgspec.Struct, frozen=True):
-    """The numbers by which nodes are judged."""
+    """The parameters of the failure detector."""
 
-    heartbeat_s: int = 1  # how often peers are asked to send a sign of life
-    phi_threshold: int = 8  # a node of this phi is suspected
-    suspicion_s: int = 5  # a node that is silent for so long is suspected, whatever phi says
+    heartbeat_s: int = 1  # requested interval between heartbeats
+    phi_threshold: int = 8  # a node is suspected once phi reaches this value
+    suspicion_s: int = 5  # a node silent this long is suspected, regardless of phi
     confirmation_s: int = 10  # a node that has been suspected for so long has failed
-    samples: int = 200  # how many pauses phi rests on
-    min_deviation_ms: int = 100  # pauses are taken to vary by this much at least
+    samples: int = 200  # number of intervals that phi is computed from
+    min_deviation_ms: int = 100  # lower limit for the standard deviation of intervals
 
 
 class FailureDetector:
-    """Judges one node. All times are seconds of one monotonic clock."""
+    """Tracks the availability of one node. All times are seconds on one monotonic clock."""
 
     def __init__(self, settings: DetectorSettings, now: float) -> None:
-        """Begin with a node that has not been heard yet."""
-        # Whether the node is there; suspected until it is heard.
+        """Start with a node from which no heartbeat has been received."""
+        # The node's availability. It is suspected until the first heartbeat.
         self.presence = Presence.SUSPECTED
-        self.phi = 0.0  # how unlikely its silence was when `look` was last called
-        self.heard_at: float | None = None  # when it was last heard; None if it never was
+        self.phi = 0.0  # phi at the last call of `evaluate`
+        self.heard_at: float | None = None  # time of the last heartbeat, if any
         self._settings = settings
         self._pauses: deque[float] = deque(maxlen=settings.samples)
         self._due_s = 0.0
         self._heard = self._lost = self._suspected = now
 
     def heard(self, now: float, due_s: float) -> None:
-        """Record a sign of life.
+        """Record a heartbeat. The next one is due in ``due_s`` seconds.
 
-        One that is not newer than all that is known means nothing. The next is due in ``due_s``.
+        A heartbeat that is not newer than the last recorded event is ignored.
         """
         if now <= max(self._heard, self._lost):
             return
         if due_s != self._due_s:
             self._pauses.clear()
         else:
-            # Signs also come early, with news. That does not make the next ones due earlier.
+            # Heartbeats also arrive early, with news. That does not make later ones due earlier.
             self._pauses.append(min(max(now - self._heard, due_s), self._limit_s))
         self._heard, self._due_s = now, due_s
         self.heard_at = now
         self.presence, self.phi = Presence.ACTIVE, 0.0
 
     def lost(self, now: float) -> None:
-        """Record that the connection broke over which the next sign of life was due."""
+        """Record that the connection that carried the heartbeats was lost."""
         if self.presence is Presence.ACTIVE:
             self._heard = now
         self._lost, self._due_s = now, 0.0
         self._pauses.clear()
 
     def excuse(self, missed_s: float, now: float) -> None:
-        """Leave out the last seconds, because this node itself did not listen."""
+        """Ignore the last ``missed_s`` seconds, during which this node was not listening."""
         self._heard = min(now, self._heard + missed_s)
         self._suspected = min(now, self._suspected + missed_s)
 
     def look(self, now: float) -> Presence:
-        """Judge the silence up to now."""
+        """Update and return the node's availability as of ``now``."""
         settings, silence = self._settings, now - self._heard
         self.phi = self._phi(silence)
         if self.presence is Presence.ACTIVE:

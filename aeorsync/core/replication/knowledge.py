@@ -41,7 +41,7 @@ class Ack(msgspec.Struct, frozen=True, array_like=True):
 
 
 def joined(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
-    """Return the knowledge that covers both."""
+    """Merge the knowledge of two nodes."""
     return {**ours, **{i: n for i, n in theirs.items() if n > ours.get(i, 0)}}
 
 
@@ -66,20 +66,20 @@ def knows_past(knowledge: Knowledge, entry: Entry) -> bool:
 
 
 def is_tombstone(entry: Entry) -> bool:
-    """Whether an entry is nothing but deletions."""
+    """Whether an entry consists only of deletions."""
     return all(version.deleted for version in entry.versions)
 
 
 def died(entry: Entry) -> int:
-    """When the last deletion of a tombstone was made, in milliseconds since the Unix epoch."""
+    """Return the time of a tombstone's last deletion, in milliseconds since the Unix epoch."""
     return max(wall_ms(version.stamp) for version in entry.versions)
 
 
 def heard(acks: Mapping[int, Ack], members: Collection[int], ours: Knowledge) -> list[Knowledge]:
-    """Return the knowledge of each member, as far as rules 2 and 3 let it count.
+    """Return the knowledge of each member that counts under rules 2 and 3.
 
-    A member that has published nothing, or that knew more than we do when it published, counts as
-    knowing nothing.
+    A member counts as knowing nothing if it has published nothing, or if its published knowledge
+    exceeds ours.
     """
     known = [dict(acks[node].vector) if node in acks else {} for node in members]
     return [vector if is_within(vector, ours) else {} for vector in known]

@@ -31,7 +31,7 @@ from aeorsync.core.hlc import MAX_AHEAD_MS
 
 
 class LinkState(Enum):
-    """The state of a link; the value is what users see."""
+    """The state of a peer connection. The value is displayed to users."""
 
     DISCONNECTED = "disconnected"
     HONEYMOON = "honeymoon"
@@ -40,7 +40,7 @@ class LinkState(Enum):
 
 
 class LinkEvent(Enum):
-    """An event that may change the state of a link."""
+    """An event that may change the state of a peer connection."""
 
     CONNECTED = "the peer answered"
     CLOCK_SETTLED = "the clocks agree well enough"
@@ -98,12 +98,12 @@ class ClockSample:
 
     sent: float  # our clock when the request left
     received: float  # the peer's clock when the request arrived
-    answered: float  # the peer's clock when the answer left
-    returned: float  # our clock when the answer arrived
+    answered: float  # the peer's clock when the response left
+    returned: float  # our clock when the response arrived
 
     @property
     def round_trip_ms(self) -> float:
-        """Time on the way, there and back; what the peer took to answer is left out."""
+        """The network round-trip time, excluding the peer's processing time."""
         return max(0.0, (self.returned - self.sent) - (self.answered - self.received))
 
     @property
@@ -119,15 +119,17 @@ class ClockEstimate:
     offset_ms: float = 0.0  # lead of the peer's clock over ours
     round_trip_ms: float = 0.0  # the shortest round trip
     jitter_ms: float = 0.0  # mean change from one round trip to the next
-    samples: int = 0  # how many exchanges this rests on; 0 when nothing is known
+    samples: int = 0  # number of samples behind the estimate; 0 if unknown
 
 
 MIN_SAMPLES = 3
-"""Exchanges before an estimate can settle a clock."""
+"""Number of samples required before a clock can count as settled."""
 MAX_JITTER_MS = 2_000
-"""A probe takes at most 5 s, and the last eight are kept. So one slow probe (behind a large page,
-or to a busy node) makes a jitter of 10 / 7 s, which is tolerated. Two make 20 / 7 s: on such a
-connection deadlines and heartbeats mean nothing."""
+"""Maximum jitter of a settled clock.
+
+A probe takes at most 5 s, and the last eight probes are kept. One slow probe (behind a large page,
+or to a busy node) causes a jitter of 10 / 7 s, which is tolerated. Two cause 20 / 7 s, at which
+timeouts and heartbeats are meaningless."""
 
 
 def estimate(samples: Sequence[ClockSample]) -> ClockEstimate:

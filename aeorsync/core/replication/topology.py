@@ -1,9 +1,10 @@
-"""Decides which nodes of a cluster link to each other by themselves.
+"""Decides which nodes of a cluster connect to each other automatically.
 
-A filter or a one-way link says what the other side may have, and nothing may lead around it. So
-the links that somebody made divide the cluster into parts: two nodes are in one part if links
-without such limits lead from one to the other. Nodes link by themselves only within their part.
-Without limits the whole cluster is one part; a tree of filtered links has a part for each node.
+A filtered or one-way peer connection limits what the other side may receive, and no other route
+may bypass that limit. Manually configured connections therefore divide the cluster into parts: two
+nodes are in the same part if a path of unrestricted connections joins them. Nodes connect
+automatically only within their part. Without restrictions, the whole cluster is one part. In a
+tree of filtered connections, each node is its own part.
 """
 
 from collections import defaultdict
@@ -12,12 +13,12 @@ from enum import StrEnum
 
 
 class Topology(StrEnum):
-    """Which links a node has; the value is its word in settings and records.
+    """The peer connections that a node maintains. The value appears in settings and records.
 
     Attributes:
-        MESH: One to each other node of its part that says the same, and those that somebody made.
-        JOINING: Those that somebody made, until it has the files of one peer; then as `MESH`.
-        EXPLICIT: Only those that somebody made.
+        MESH: Manual connections, plus one to every other mesh node in the same part.
+        JOINING: Manual connections until the node has the files of one peer, then like `MESH`.
+        EXPLICIT: Manual connections only.
     """
 
     MESH = "mesh"
@@ -30,10 +31,11 @@ def part_of(
     linked: Mapping[int, Collection[int]],
     limited: Mapping[int, Collection[int]],
 ) -> set[int]:
-    """Return the nodes that are in one part with a node, itself included.
+    """Return the nodes in the same part as a node, including the node itself.
 
-    ``linked`` has for each node those to which somebody linked it; one end may not know of it.
-    ``limited`` has those to which it has a link with a limit; either end counts.
+    ``linked`` maps each node to its manually configured peers. A connection may be known to only
+    one end. ``limited`` maps each node to the peers with a restricted connection. A restriction at
+    either end counts.
     """
     ways: defaultdict[int, set[int]] = defaultdict(set)
     for one, others in linked.items():

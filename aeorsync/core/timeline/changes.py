@@ -24,7 +24,7 @@ PAUSE_MS: Final = 120_000
 
 Action: TypeAlias = Literal["added", "changed", "renamed", "deleted", "restored"]
 Harm: TypeAlias = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
-"""How a change would be damage if it happened to many files; see `wire.timeline`."""
+"""The kind of damage that a change would be if it hit many files. See `wire.timeline`."""
 
 time_of: Final = attrgetter("when")
 
@@ -103,7 +103,7 @@ def _match(
 
 
 def _take_nearest(alike: list[FileChange], deletion: FileChange) -> FileChange | None:
-    """Remove and return the arrival next in time to a deletion that can be its other half."""
+    """Remove and return the arrival closest in time that can form a rename with a deletion."""
     after = len(alike)
     if alike[-1].when > deletion.when:
         after = bisect_left(alike, deletion.when + 1, key=time_of)

@@ -36,7 +36,7 @@ _LARGE_STEP: Final = 10_000
 _MAX_CUT_WORK: Final = 1_000_000
 """Changes that the search for cuts in one run may visit."""
 _GIT: Final = b"\0.git\0"
-"""Git rewrites and deletes many files in this directory as a matter of course."""
+"""Git routinely rewrites and deletes many files in this directory."""
 
 
 class Step(NamedTuple):
@@ -82,7 +82,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Gr
         first = bisect_left(steps, burst.began, key=time_of)
         after = bisect_right(steps, burst.ended, key=time_of)
         yield from _ordinary(steps[after:stop])
-        # Renamed files count twice if they were also overwritten: that is the stronger sign.
+        # Renamed files count twice if they were also overwritten, which is stronger evidence.
         harm = max(burst.harms, key=lambda one: burst.harms[one] * (1 + (one == "renamed")))
         yield Group(steps[first:after], harm, burst.has_known_start)
         stop = first
@@ -133,7 +133,7 @@ def _harmful_runs(steps: Sequence[Step]) -> Iterator[list[Step]]:
 
 
 def _is_damage(run: Sequence[Step], file_count: int) -> bool:
-    """Whether harmful changes affect enough files. Plain edits are common, so they take more."""
+    """Whether harmful changes affect enough files. Plain edits have a higher threshold."""
     affected: set[bytes] = set()
     for step in run:
         for one in step.changes:

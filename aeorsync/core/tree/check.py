@@ -17,18 +17,18 @@ _REFERENCE: Final = HASH_SIZE + 8
 
 @dataclass(frozen=True, slots=True)
 class TreePosition:
-    """The id of a tree node, and what the tree nodes above it state about it."""
+    """The id of a tree node and the properties that its ancestors declare for it."""
 
     name: bytes  # its id
     level: int | None = None  # None for a root, which may have any
     after: bytes | None = None  # all its keys are greater; None at the left edge of the tree
     last: bytes | None = None  # its last key; None for a root
     count: int | None = None  # how many items lie below; None for a root
-    is_edge: bool = True  # whether nothing of its tree is to the right of it
+    is_edge: bool = True  # whether it is on the right edge of its tree
 
     @property
     def start(self) -> bytes:
-        """The least key that may lie in it."""
+        """The smallest key that the node may contain."""
         return b"" if self.after is None else self.after + b"\0"
 
 
@@ -50,7 +50,7 @@ def children(place: TreePosition, node: Node) -> list[TreePosition]:
 
 
 def node_problem(place: TreePosition, node: Node) -> str | None:
-    """Return which rule a tree node breaks; None when it keeps all of them."""
+    """Return the rule that a tree node violates, or None if it is valid."""
     if not node.keys:
         return "it is empty"
     if node.level and any(len(ref) != _REFERENCE or not child_count(ref) for ref in node.values):

@@ -82,7 +82,7 @@ def _parts(node: Node, after: bytes) -> list[tuple[int, bytes, bytes]]:
 
 @dataclass(frozen=True, slots=True)
 class Ours:
-    """Our own tree, as it is now."""
+    """The current state of the local tree."""
 
     root: bytes
     read: Reader
@@ -108,7 +108,7 @@ class Ours:
 
 
 class Descent:
-    """Goes down one tree of a peer.
+    """A top-down traversal of a peer's tree.
 
     Leaves are requested first, so memory is bounded by the number of nodes requested at a time.
     """
@@ -136,11 +136,11 @@ class Descent:
         return list(islice(by_level, limit))
 
     def wants(self, name: bytes) -> bool:
-        """Whether this node is needed and has not been handed in yet."""
+        """Whether this node is needed and has not been received yet."""
         return name in self._level_of
 
     def forget(self, name: bytes) -> None:
-        """Give up a node that the peer cannot deliver, and with it everything below it."""
+        """Abandon a node that the peer cannot deliver, together with its subtree."""
         self._wanted[self._level_of.pop(name)].pop(name)
 
     def check(self, name: bytes, body: bytes) -> None:

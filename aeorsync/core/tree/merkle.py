@@ -43,7 +43,7 @@ MAX_KEY_BYTES = 64 * 1024
 _BOUNDARY = (1 << 32) // FANOUT
 _SALT = b"aeorsync tree 1 "
 _FEW = 8
-"""Edits of which it is likely that none moves a cut."""
+"""Maximum number of edits for which it is likely that no node boundary moves."""
 
 
 def is_boundary(level: int, key: bytes) -> bool:
@@ -62,7 +62,7 @@ class Edited(msgspec.Struct, frozen=True):
 
 
 class Leaf(msgspec.Struct, frozen=True, gc=False):
-    """A leaf that was cut ahead: its items give this leaf wherever they follow a cut."""
+    """A precomputed leaf. Its items form this leaf whenever they follow a node boundary."""
 
     items: list[tuple[bytes, bytes]]  # its keys, each with its value
     node: Node
@@ -71,7 +71,7 @@ class Leaf(msgspec.Struct, frozen=True, gc=False):
 
 
 def cut_ahead(items: Mapping[bytes, bytes]) -> dict[bytes, Leaf]:
-    """Return the leaves that some items would form alone, by their first keys; for `edit`."""
+    """Precompute for `edit` the leaves that the items would form alone, by first key."""
     work = _Work(lambda _: EMPTY_NODE)
     cutter = _Cutter(0, work)
     for key, value in sorted(items.items()):
@@ -155,10 +155,10 @@ class _NewCutsError(Exception):
 def _edit_within(
     name: bytes, edits: Sequence[tuple[bytes, bytes | None]], work: _Work
 ) -> tuple[bytes, int]:
-    """Make the few edits that move no cut, as most single ones do.
+    """Apply a few edits that move no node boundary, which is true of most single edits.
 
-    Returns the id of the new node, and how many more items there are below it. Raises
-    `_NewCutsError` if they may move one, so `_edit_level` has to make them.
+    Returns the id of the new node and the change in its item count. Raises `_NewCutsError` if a
+    boundary may move, in which case `_edit_level` must apply the edits.
     """
     node = work.node(name)
     work.dropped.add(name)
@@ -223,7 +223,7 @@ def _edit_level(
             stop = len(keys) if cursor.is_last else bisect_right(keys, node.keys[-1], at)
             _merge_into(cutter, node, pending[at:stop], ahead)
             at = stop
-            # The new cuts meet an old one again: all nodes to the right stay as they were.
+            # The new boundaries have rejoined an old one, so all nodes to the right are unchanged.
             if cutter.is_empty or cursor.is_last:
                 break
             cursor.advance()

@@ -74,7 +74,8 @@ class Finder:
         """Prepare to search a tree; reads nothing yet."""
         self._root = root
         self._read = read
-        # A leaf that decides about no key: all keys k with low < k <= high, high None for no end.
+        # The cached leaf covers all keys k with low < k <= high, where None means unbounded.
+        # Initially it covers no key.
         self._low = b""
         self._high: bytes | None = b""
         self._keys: list[bytes] = []
@@ -96,7 +97,7 @@ class Finder:
         return keys[at] if at < len(keys) else None
 
     def _go_to(self, key: bytes) -> None:
-        """Read the leaf that decides about ``key``, unless it is the one read last."""
+        """Read the leaf that covers ``key``, unless it is already cached."""
         if self._low < key and (self._high is None or key <= self._high):
             return
         low = self._low = self._high = b""
