@@ -37,15 +37,15 @@ def part_of(
     one end. ``limited`` maps each node to the peers with a restricted connection. A restriction at
     either end counts.
     """
-    ways: defaultdict[int, set[int]] = defaultdict(set)
+    neighbors: defaultdict[int, set[int]] = defaultdict(set)
     for one, others in linked.items():
         for other in others:
             if other not in limited.get(one, ()) and one not in limited.get(other, ()):
-                ways[one].add(other)
-                ways[other].add(one)
+                neighbors[one].add(other)
+                neighbors[other].add(one)
     found, ahead = {node_id}, [node_id]
     while ahead:
-        fresh = ways[ahead.pop()] - found
+        fresh = neighbors[ahead.pop()] - found
         found |= fresh
         ahead += fresh
     return found
