@@ -32,10 +32,10 @@ class TreePosition:
         return b"" if self.after is None else self.after + b"\0"
 
 
-def children(place: TreePosition, node: Node) -> list[TreePosition]:
+def children(position: TreePosition, node: Node) -> list[TreePosition]:
     """Return the positions of the children of a node above level 0, left to right."""
     end = len(node.keys) - 1
-    ranges = pairwise([place.after, *node.keys])
+    ranges = pairwise([position.after, *node.keys])
     return [
         TreePosition(
             child_id(ref),
@@ -43,34 +43,34 @@ def children(place: TreePosition, node: Node) -> list[TreePosition]:
             after,
             last,
             child_count(ref),
-            is_edge=place.is_edge and at == end,
+            is_edge=position.is_edge and at == end,
         )
         for at, ((after, last), ref) in enumerate(zip(ranges, node.values, strict=True))
     ]
 
 
-def node_problem(place: TreePosition, node: Node) -> str | None:
+def node_problem(position: TreePosition, node: Node) -> str | None:
     """Return the rule that a tree node violates, or None if it is valid."""
     if not node.keys:
         return "it is empty"
     if node.level and any(len(ref) != _REFERENCE or not child_count(ref) for ref in node.values):
         return "a reference in it is malformed"
-    return next(_misfits(place, node), None) or _cut_problem(node, is_edge=place.is_edge)
+    return next(_misfits(position, node), None) or _cut_problem(node, is_edge=position.is_edge)
 
 
-def _misfits(place: TreePosition, node: Node) -> Iterator[str]:
+def _misfits(position: TreePosition, node: Node) -> Iterator[str]:
     """Yield each difference between the node and what the node above states about it."""
     keys = node.keys
-    if place.level is None and node.level and len(keys) == 1:
+    if position.level is None and node.level and len(keys) == 1:
         yield "it is a root with a single child"
-    if place.level not in {None, node.level}:
-        yield f"it is of level {node.level}, not {place.level}"
-    if place.last not in {None, keys[-1]}:
+    if position.level not in {None, node.level}:
+        yield f"it is of level {node.level}, not {position.level}"
+    if position.last not in {None, keys[-1]}:
         yield "it ends with another key than the node above says"
     count = sum(map(child_count, node.values)) if node.level else len(keys)
-    if place.count not in {None, count}:
-        yield f"{count} entries are below it, not {place.count}"
-    if keys[0] < place.start or any(key >= following for key, following in pairwise(keys)):
+    if position.count not in {None, count}:
+        yield f"{count} entries are below it, not {position.count}"
+    if keys[0] < position.start or any(key >= following for key, following in pairwise(keys)):
         yield "its keys are out of order"
 
 
