@@ -87,16 +87,16 @@ class Ours:
     root: bytes
     read: Reader
 
-    def first_key(self, place: TreePosition) -> bytes | None:
-        """The least key below the node at ``place``; None when our tree lacks that node."""
+    def first_key(self, position: TreePosition) -> bytes | None:
+        """The least key below the node at ``position``; None when our tree lacks that node."""
         node, name = self.read(self.root), self.root
-        while node.level > (place.level or 0):
-            at = bisect_left(node.keys, place.last or b"")
+        while node.level > (position.level or 0):
+            at = bisect_left(node.keys, position.last or b"")
             if at == len(node.keys):
                 return None
             name = child_id(node.values[at])
             node = self.read(name)
-        if name != place.name:
+        if name != position.name:
             return None
         while node.level:
             node = self.read(child_id(node.values[0]))
@@ -153,35 +153,35 @@ class Descent:
         Returns the differences that this node reveals, ascending. Read them before the next step.
         Raises `BadRequestError` if the node fails one of the checks of `check_node`.
         """
-        place = self._wanted[self._level_of.pop(name)].pop(name)
-        node = check_node(body, place)
+        position = self._wanted[self._level_of.pop(name)].pop(name)
+        node = check_node(body, position)
         if node.level == 0:
-            return _compare(node, place, ours)
-        return self._enter(children(place, node), ours)
+            return _compare(node, position, ours)
+        return self._enter(children(position, node), ours)
 
-    def _enter(self, places: list[TreePosition], ours: Ours) -> Iterator[Difference]:
-        held = [ours.first_key(place) for place in places]
-        for place, first in zip(places, held, strict=True):
+    def _enter(self, positions: list[TreePosition], ours: Ours) -> Iterator[Difference]:
+        held = [ours.first_key(position) for position in positions]
+        for position, first in zip(positions, held, strict=True):
             if first is None:
-                self._want(place, place.level or 0)
-        return _around(places, held, ours)
+                self._want(position, position.level or 0)
+        return _around(positions, held, ours)
 
-    def _want(self, place: TreePosition, level: int) -> None:
-        if place.name in self._level_of:
+    def _want(self, position: TreePosition, level: int) -> None:
+        if position.name in self._level_of:
             raise BadRequestError("a tree holds one node in two places")
-        self._level_of[place.name] = level
-        self._wanted.setdefault(level, {})[place.name] = place
+        self._level_of[position.name] = level
+        self._wanted.setdefault(level, {})[position.name] = position
 
 
-def check_node(body: bytes, place: TreePosition) -> Node:
+def check_node(body: bytes, position: TreePosition) -> Node:
     """Decode a node and check that it fits its position."""
-    if node_id(body) != place.name:
+    if node_id(body) != position.name:
         raise BadRequestError("a tree node does not match its name")
     try:
         node = decode_node(body)
     except CorruptError as error:
         raise BadRequestError(error.message) from error
-    problem = node_problem(place, node)
+    problem = node_problem(position, node)
     if problem is None and encode_node(node) != body:
         problem = "its bytes are not canonical"
     if problem is not None:
@@ -189,10 +189,10 @@ def check_node(body: bytes, place: TreePosition) -> Node:
     return node
 
 
-def _compare(node: Node, place: TreePosition, ours: Ours) -> Iterator[Difference]:
+def _compare(node: Node, position: TreePosition, ours: Ours) -> Iterator[Difference]:
     """Compare a leaf with the same range of keys in our tree."""
-    stop = None if place.is_edge else node.keys[-1] + b"\0"
-    mine = scan(ours.root, ours.read, place.start, stop)
+    stop = None if position.is_edge else node.keys[-1] + b"\0"
+    mine = scan(ours.root, ours.read, position.start, stop)
     here = next(mine, None)
     for key, value in zip(node.keys, node.values, strict=True):
         while here is not None and here[0] < key:
@@ -210,11 +210,11 @@ def _compare(node: Node, place: TreePosition, ours: Ours) -> Iterator[Difference
 
 
 def _around(
-    places: list[TreePosition], held: list[bytes | None], ours: Ours
+    positions: list[TreePosition], held: list[bytes | None], ours: Ours
 ) -> Iterator[Difference]:
     """Yield the items of our tree that lie beside the nodes that both trees hold."""
-    for place, first in zip(places, held, strict=True):
+    for position, first in zip(positions, held, strict=True):
         if first is not None:
-            yield from ours.only(place.start, first)
-            if place.is_edge:
-                yield from ours.only((place.last or b"") + b"\0", None)
+            yield from ours.only(position.start, first)
+            if position.is_edge:
+                yield from ours.only((position.last or b"") + b"\0", None)
