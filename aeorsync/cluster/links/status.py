@@ -240,7 +240,7 @@ class PeerPresence:
 
     def record_disconnect(self) -> None:
         """Record the loss of the connection on which the next heartbeat was expected."""
-        self._detector.lost(self._now())
+        self._detector.record_disconnect(self._now())
 
     def note_call(self) -> None:
         """Record an incoming request from the peer."""

@@ -81,7 +81,7 @@ class FailureDetector:
         self.heard_at = now
         self.presence, self.phi = Presence.ACTIVE, 0.0
 
-    def lost(self, now: float) -> None:
+    def record_disconnect(self, now: float) -> None:
         """Record that the connection that carried the heartbeats was lost."""
         if self.presence is Presence.ACTIVE:
             self._heard = now

@@ -89,11 +89,11 @@ def test_when_its_connection_breaks_a_node_has_5_s_to_be_heard_again() -> None:
     for due_s in (1, 15, 90):
         detector = FailureDetector(SETTINGS, 0)
         detector.heard(1, due_s)
-        detector.lost(2)
+        detector.record_disconnect(2)
         detector.heard(1.5, 15)  # it was on its way
         assert suspected_at(detector, 2) == pytest.approx(7, abs=0.1)
         # Attempts that fail change nothing.
-        detector.lost(12)
+        detector.record_disconnect(12)
         assert detector.look(17.1) is Presence.FAILED
 
 
