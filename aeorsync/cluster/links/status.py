@@ -254,7 +254,7 @@ class PeerPresence:
         """
         now = self._now()
         if missed_s:
-            self._detector.excuse(missed_s, now)
+            self._detector.discount_pause(missed_s, now)
         if self._called_at is not None and not is_connected:
             self._detector.heard(self._called_at, CALL_S)
         self._detector.look(now)

@@ -88,7 +88,7 @@ class FailureDetector:
         self._lost, self._due_s = now, 0.0
         self._pauses.clear()
 
-    def excuse(self, missed_s: float, now: float) -> None:
+    def discount_pause(self, missed_s: float, now: float) -> None:
         """Ignore the last ``missed_s`` seconds, during which this node was not listening."""
         self._heard = min(now, self._heard + missed_s)
         self._suspected = min(now, self._suspected + missed_s)

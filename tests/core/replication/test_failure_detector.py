@@ -106,7 +106,7 @@ def test_a_node_never_heard_is_suspected_and_then_has_failed() -> None:
 def test_time_in_which_nobody_listened_is_nobodys_silence() -> None:
     detector = FailureDetector(SETTINGS, 0)
     last = live(detector, Random(1), until=60)
-    detector.excuse(100, last + 101)
+    detector.discount_pause(100, last + 101)
     assert detector.look(last + 101) is Presence.ACTIVE
     # Whoever is silent after that is suspected all the same.
     assert suspected_at(detector, last + 101) < last + 106
