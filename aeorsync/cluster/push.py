@@ -59,7 +59,7 @@ from aeorsync.cluster.pull.plan import (
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
-from aeorsync.core.replication.cursors import Cursor, parse_cursor, print_cursor
+from aeorsync.core.replication.cursors import Cursor, parse_cursor, format_cursor
 from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
 from aeorsync.core.versions import Content, Vector, decode_entry
 from aeorsync.core.write_rights import Filters
@@ -281,7 +281,7 @@ class _Push:
             problem_count=report.problem_count + max(reply.problem_count, len(reply.problems)),
             chunks=report.chunks + self._chunks,
             bytes=report.bytes + self._bytes,
-            reached=print_cursor(page.cursor),
+            reached=format_cursor(page.cursor),
             root=page.head.root.hex(),
         )
         self._bytes = 0
@@ -374,7 +374,7 @@ def _record(context: PeerContext, reply: OfferReply, cursor: Cursor) -> None:
         database=context.database,
         offered=(context.link.sync_paths, context.link.effective_excludes),
         taken=_accepted_filters(reply),
-        cursor=print_cursor(cursor),
+        cursor=format_cursor(cursor),
         receipt=reply.receipt,
         pushed_at=context.now_ms,
     )
@@ -442,7 +442,7 @@ class PushReceiver:
             await bridge.run(repository.learn, dict(knowledge))
         return msgspec.structs.replace(
             reply,
-            receipt=print_cursor(Cursor(repository.epoch, repository.head.seq)),
+            receipt=format_cursor(Cursor(repository.epoch, repository.head.seq)),
             applied=applied.changed,
             files=applied.files,
             conflicts=applied.conflicts,

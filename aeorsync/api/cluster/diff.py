@@ -58,7 +58,7 @@ from aeorsync.core.replication.cursors import (
     Cursor,
     parse_cursor,
     parse_hex,
-    print_cursor,
+    format_cursor,
     print_hex,
 )
 from aeorsync.core.replication.knowledge import to_vector
@@ -272,7 +272,7 @@ def _frames(
     if page.cursor == cursor and known is not None and same == mark(head.root.hex(), known).text:
         unchanged = Same(head.node, repository.database_id, same=True)
         return framing.encode(framing.Kind.END, pack(unchanged)), set()
-    cursor_text = print_cursor(page.cursor, given.mark)
+    cursor_text = format_cursor(page.cursor, given.mark)
     end = DiffEnd(cursor_text, page.has_more, head.root.hex(), known)
     header = DiffHeader(
         node_id=head.node,

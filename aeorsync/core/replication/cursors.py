@@ -63,7 +63,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(Cursor)
 
 
-def print_cursor(cursor: Cursor, mark: str = "") -> str:
+def format_cursor(cursor: Cursor, mark: str = "") -> str:
     """Format a cursor for exchange between nodes. ``mark`` identifies the reader's filter."""
     text = base64.urlsafe_b64encode(_encode(cursor)).rstrip(b"=").decode()
     return f"{text}.{mark}" if mark else text
@@ -83,7 +83,7 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
         cursor = _decoder.decode(raw)
     except UNREADABLE:
         return None
-    is_ours = theirs in {"", mark} and print_cursor(cursor, theirs) == text
+    is_ours = theirs in {"", mark} and format_cursor(cursor, theirs) == text
     return cursor if is_ours else None
 
 

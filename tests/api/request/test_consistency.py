@@ -13,7 +13,7 @@ import pytest
 from aeorsync.api.request.consistency import read_consistency
 from aeorsync.api.web.endpoint import Call
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
-from aeorsync.core.replication.cursors import Cursor, print_cursor
+from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import Standing, Taken
 from tests.api.asking import problem, put, unchanged
@@ -32,7 +32,7 @@ def call(call: Browser) -> Browser:
 
 def tell(call: Browser) -> None:
     """Node 2 has taken all that this one has."""
-    cursor = print_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
+    cursor = format_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
     taken = Taken(cursor, standing=Standing(members=[2, 3, 7]))
     call.run(call.here.node.member.guarantees.acknowledged(2, taken))
 

@@ -12,7 +12,7 @@ from aeorsync.cluster.peers.records import LinkRecord
 from aeorsync.cluster.pull.cycle import Report
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.consistency import Level
-from aeorsync.core.replication.cursors import Cursor, print_cursor
+from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import QuorumError, UnconfirmedError
 from aeorsync.storage.commit.intent import Intent
@@ -57,7 +57,7 @@ class Cluster:
     ) -> None:
         """A node has taken everything up to a change, or up to the last one."""
         seq = self.repository.head.seq if seq is None else seq
-        cursor = print_cursor(Cursor(epoch or self.repository.epoch, seq))
+        cursor = format_cursor(Cursor(epoch or self.repository.epoch, seq))
         standing = Standing(votes, sorted({*self.members, *members}))
         await self.guarantees.acknowledged(node, Taken(cursor, paths, None, standing), run_id)
 
@@ -243,7 +243,7 @@ async def test_what_a_peer_took_under_a_narrow_filter_of_ours_does_not_count_und
     put(ours, "/a", b"1")
     await cluster.begin(3)
     positions, seq = cluster.guarantees.positions, ours.head.seq
-    cursor = print_cursor(Cursor(ours.epoch, seq), "narrow")
+    cursor = format_cursor(Cursor(ours.epoch, seq), "narrow")
     taken = Taken(cursor, None, None, Standing(votes=True, members=[1, 2, 3]))
     positions.record_acknowledgement(2, 1, taken, "narrow")
     assert positions.holders(seq, positions.age, NO_GAPS) == {2}
@@ -298,7 +298,7 @@ async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node
     guarantees.positions.record_acknowledgement(2, 1, Taken(None), "")
     lags = [guarantees.progress(2).lag_ms]
     guarantees.positions.record_acknowledgement(
-        2, 1, Taken(print_cursor(Cursor(ours.epoch, ours.head.seq))), ""
+        2, 1, Taken(format_cursor(Cursor(ours.epoch, ours.head.seq))), ""
     )
     put(ours, "/new folder/a", b"1")
     lags.append(guarantees.progress(2).lag_ms)

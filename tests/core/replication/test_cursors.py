@@ -10,7 +10,7 @@ from aeorsync.core.replication.cursors import (
     Phase,
     parse_cursor,
     parse_hex,
-    print_cursor,
+    format_cursor,
     print_hex,
 )
 
@@ -22,14 +22,14 @@ CURSORS = pytest.mark.parametrize(
         Cursor((1 << 63) - 1, (1 << 63) - 1, max(Phase), bytes(4096)),
     ],
 )
-TEXT, HEX = print_cursor(Cursor(1, 2)), print_hex(Cursor(1, 2))
+TEXT, HEX = format_cursor(Cursor(1, 2)), print_hex(Cursor(1, 2))
 
 
 @CURSORS
 def test_a_cursor_is_read_back_as_it_was_printed_and_never_has_the_form_of_a_root(
     cursor: Cursor,
 ) -> None:
-    assert parse_cursor(print_cursor(cursor)) == parse_hex(print_hex(cursor)) == cursor
+    assert parse_cursor(format_cursor(cursor)) == parse_hex(print_hex(cursor)) == cursor
     assert re.fullmatch("[0-9a-f]{65,}", print_hex(cursor))
     assert parse_hex(print_hex(cursor)[:64]) is None
 
@@ -39,14 +39,14 @@ def test_a_cursor_is_read_back_as_it_was_printed_and_never_has_the_form_of_a_roo
 def test_a_cursor_of_a_reader_who_was_not_told_all_counts_only_under_the_same_mark(
     cursor: Cursor, mark: str
 ) -> None:
-    text = print_cursor(cursor, mark)
-    assert parse_cursor(text, mark) == parse_cursor(print_cursor(cursor), mark) == cursor
+    text = format_cursor(cursor, mark)
+    assert parse_cursor(text, mark) == parse_cursor(format_cursor(cursor), mark) == cursor
     assert parse_cursor(text) is parse_cursor(text, mark + "0") is None
 
 
 @CURSORS
 def test_a_changed_cursor_is_another_one_or_none(cursor: Cursor) -> None:
-    text = print_cursor(cursor)
+    text = format_cursor(cursor)
     for at, char in product([*range(min(len(text), 50)), len(text) - 1], "AZaz09-_"):
         other = text[:at] + char + text[at + 1 :]
         assert (parse_cursor(other) == cursor) == (other == text), other

@@ -919,9 +919,9 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "cursor",
         lambda data: cursor_or_refusal(cursors.parse_cursor(text(data))),
-        [raw(cursors.print_cursor(cursors.Cursor(1, 2, cursors.Phase.LIVE, b"a")))],
+        [raw(cursors.format_cursor(cursors.Cursor(1, 2, cursors.Phase.LIVE, b"a")))],
         ("core.replication.cursors:parse_cursor",),
-        lambda value: raw(cursors.print_cursor(value)),
+        lambda value: raw(cursors.format_cursor(value)),
         is_canonical=True,
     ),
     Parser(
