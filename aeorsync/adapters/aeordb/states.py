@@ -27,7 +27,7 @@ from blake3 import blake3
 
 from aeorsync.core.globs import Globs
 from aeorsync.core.paths import TreePath, resolve_link
-from aeorsync.core.replication.cursors import Cursor, parse_hex, print_hex
+from aeorsync.core.replication.cursors import Cursor, parse_hex, format_hex
 from aeorsync.core.versions import Entry, Vector
 
 CUT: Final = 262_144
@@ -61,7 +61,7 @@ class Token(NamedTuple):
 
     link: int  # id of our link to the node
     turn: int  # number of the answer that contained the token
-    since: str  # its cursor in our feed, as `cursors.print_hex` prints it
+    since: str  # its cursor in our feed, as `cursors.format_hex` prints it
     # 16 hex digits that name the filter for what it is given; empty for everything.
     given: str = ""
 
@@ -153,7 +153,7 @@ def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
 def print_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
     """Return the hex token for the peer of a link, with answer number ``turn``, at ``cursor``."""
     tag = _MARKED_TAG if given else _TAG
-    return (tag + _FIXED.pack(link, turn)).hex() + given + print_hex(cursor)
+    return (tag + _FIXED.pack(link, turn)).hex() + given + format_hex(cursor)
 
 
 def parse_token(text: str) -> Token | None:

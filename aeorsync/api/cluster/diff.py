@@ -59,7 +59,7 @@ from aeorsync.core.replication.cursors import (
     parse_cursor,
     parse_hex,
     format_cursor,
-    print_hex,
+    format_hex,
 )
 from aeorsync.core.replication.knowledge import to_vector
 from aeorsync.core.versions import Entry, Kind, Version
@@ -344,7 +344,7 @@ def _parse_position(
 def _token(position: FeedPosition, head: Head, positions: FeedPositions) -> str:
     if not positions.access.is_everything:
         return positions.encrypt_position(position)
-    return head.root.hex() if position.exact else print_hex(position.cursor)
+    return head.root.hex() if position.exact else format_hex(position.cursor)
 
 
 def _page(

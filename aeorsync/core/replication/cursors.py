@@ -87,14 +87,14 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
     return cursor if is_ours else None
 
 
-def print_hex(cursor: Cursor) -> str:
+def format_hex(cursor: Cursor) -> str:
     """Return the hex token, which stands in place of a root in JSON."""
     fixed = _FIXED.pack(_TAG, cursor.epoch, cursor.seq, cursor.phase)
     return (fixed + cursor.key).hex()
 
 
 def parse_hex(text: str) -> Cursor | None:
-    """Return the cursor that `print_hex` printed; None for any other text, also for a root."""
+    """Return the cursor that `format_hex` printed; None for any other text, also for a root."""
     if len(text) > _MAX_PRINTED + 2 * _FIXED.size or not _HEX.match(text):
         return None
     raw = bytes.fromhex(text)

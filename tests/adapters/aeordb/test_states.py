@@ -19,7 +19,7 @@ from aeorsync.adapters.aeordb.states import (
     union,
 )
 from aeorsync.core.paths import TreePath
-from aeorsync.core.replication.cursors import Cursor, print_hex
+from aeorsync.core.replication.cursors import Cursor, format_hex
 
 VECTORS = st.dictionaries(st.integers(1, 5), st.integers(1, 9)).map(
     lambda d: tuple(sorted(d.items()))
@@ -54,11 +54,11 @@ def test_what_is_an_aeordb_nodes_own_is_known(path: str, *, expected: bool) -> N
 def test_a_token_comes_back_as_it_was_printed(link: int, turn: int, seq: int, mark: str) -> None:
     cursor = Cursor(7, seq)
     token = parse_token(print_token(link, turn, cursor, mark))
-    assert token == (link, turn, print_hex(cursor), mark)
+    assert token == (link, turn, format_hex(cursor), mark)
 
 
 @pytest.mark.parametrize(
-    "text", ["", "ab" * 32, print_hex(Cursor(1, 2)), print_token(1, 1, Cursor(1, 2))[:-2]]
+    "text", ["", "ab" * 32, format_hex(Cursor(1, 2)), print_token(1, 1, Cursor(1, 2))[:-2]]
 )
 def test_nothing_else_is_a_token(text: str) -> None:
     assert parse_token(text) is None

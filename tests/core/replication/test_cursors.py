@@ -11,7 +11,7 @@ from aeorsync.core.replication.cursors import (
     parse_cursor,
     parse_hex,
     format_cursor,
-    print_hex,
+    format_hex,
 )
 
 CURSORS = pytest.mark.parametrize(
@@ -22,16 +22,16 @@ CURSORS = pytest.mark.parametrize(
         Cursor((1 << 63) - 1, (1 << 63) - 1, max(Phase), bytes(4096)),
     ],
 )
-TEXT, HEX = format_cursor(Cursor(1, 2)), print_hex(Cursor(1, 2))
+TEXT, HEX = format_cursor(Cursor(1, 2)), format_hex(Cursor(1, 2))
 
 
 @CURSORS
 def test_a_cursor_is_read_back_as_it_was_printed_and_never_has_the_form_of_a_root(
     cursor: Cursor,
 ) -> None:
-    assert parse_cursor(format_cursor(cursor)) == parse_hex(print_hex(cursor)) == cursor
-    assert re.fullmatch("[0-9a-f]{65,}", print_hex(cursor))
-    assert parse_hex(print_hex(cursor)[:64]) is None
+    assert parse_cursor(format_cursor(cursor)) == parse_hex(format_hex(cursor)) == cursor
+    assert re.fullmatch("[0-9a-f]{65,}", format_hex(cursor))
+    assert parse_hex(format_hex(cursor)[:64]) is None
 
 
 @CURSORS

@@ -927,9 +927,9 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "hex token",
         lambda data: cursor_or_refusal(cursors.parse_hex(text(data))),
-        [raw(cursors.print_hex(cursors.Cursor(1, 2, cursors.Phase.LIVE, b"a")))],
+        [raw(cursors.format_hex(cursors.Cursor(1, 2, cursors.Phase.LIVE, b"a")))],
         ("core.replication.cursors:parse_hex",),
-        lambda value: raw(cursors.print_hex(value)),
+        lambda value: raw(cursors.format_hex(value)),
         is_canonical=True,
     ),
     Parser(
