@@ -58,7 +58,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
-from aeorsync.core.replication.deleted_elsewhere import Fate, fate_of
+from aeorsync.core.replication.deleted_elsewhere import FileOutcome, fate_of
 from aeorsync.core.replication.knowledge import Knowledge, is_within, joined_vector
 from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
@@ -91,7 +91,7 @@ _BATCH: Final = 1000
 
 Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
-_FateFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], Fate]
+_FateFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
 """`fate_of`, with its ``apart`` argument already bound."""
 _NODES: Final = 128
 _PASSES: Final = 10
@@ -519,11 +519,11 @@ def _add(  # arguments are bound with `partial`
     for key, here, there in differences:
         if here is not None and there is None:
             entry = decode_entry(here)
-            if judge(entry, None, known) is Fate.ASKED:
+            if judge(entry, None, known) is FileOutcome.ASKED:
                 found.entries[key] = _dots(entry)
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
-            if tombstone is not None and judge(decode_entry(there), tombstone, ours) is Fate.ASKED:
+            if tombstone is not None and judge(decode_entry(there), tombstone, ours) is FileOutcome.ASKED:
                 found.obsolete_tombstones.append((key, tombstone))
 
 
@@ -542,7 +542,7 @@ def _add_deleted(
         deletion, entry = decode_entry(there), view.entry(key)
         if entry is None or not visible_versions(entry).is_live:
             continue
-        if judge(entry, deletion, known) is Fate.ASKED:
+        if judge(entry, deletion, known) is FileOutcome.ASKED:
             found.entries[key] = _dots(entry)
             found.deletions[key] = deletion.context
 

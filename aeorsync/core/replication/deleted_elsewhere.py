@@ -24,7 +24,7 @@ from aeorsync.core.replication.knowledge import Knowledge, knows
 from aeorsync.core.versions import Entry
 
 
-class Fate(Enum):
+class FileOutcome(Enum):
     """The outcome for a file that another node does not have."""
 
     STAYS = "stays"
@@ -32,14 +32,14 @@ class Fate(Enum):
     ASKED = "somebody decides"
 
 
-def fate_of(file: Entry, deletion: Entry | None, known: Knowledge, *, apart: bool) -> Fate:
+def fate_of(file: Entry, deletion: Entry | None, known: Knowledge, *, apart: bool) -> FileOutcome:
     """Decide the outcome for a file that another node does not have.
 
     ``deletion`` is that node's entry for the path, or None. ``known`` is that node's knowledge.
     ``apart`` is true if the two nodes were in different clusters until now.
     """
     if deletion is None:
-        return Fate.ASKED if knows(known, file) else Fate.STAYS
+        return FileOutcome.ASKED if knows(known, file) else FileOutcome.STAYS
     if visible_versions(join(file, deletion)).is_live:
-        return Fate.STAYS
-    return Fate.ASKED if apart else Fate.DELETED
+        return FileOutcome.STAYS
+    return FileOutcome.ASKED if apart else FileOutcome.DELETED
