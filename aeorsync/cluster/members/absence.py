@@ -58,7 +58,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
-from aeorsync.core.replication.deleted_elsewhere import FileOutcome, fate_of
+from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
 from aeorsync.core.replication.knowledge import Knowledge, is_within, joined_vector
 from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
@@ -92,7 +92,7 @@ _BATCH: Final = 1000
 Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
 _FateFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
-"""`fate_of`, with its ``apart`` argument already bound."""
+"""`decide_outcome`, with its ``apart`` argument already bound."""
 _NODES: Final = 128
 _PASSES: Final = 10
 _RETRY_PAUSE_S: Final = 0.05
@@ -483,7 +483,7 @@ async def _compare_once(
     ours = repository.known()
     is_sure = not header.away and (apart or is_within(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
-    judge = partial(fate_of, apart=apart)
+    judge = partial(decide_outcome, apart=apart)
     await _descend(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
     if found.entries or apart:
         take = partial(_add_deleted, found, known, judge)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.replication.deleted_elsewhere import FileOutcome, fate_of
+from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
 from aeorsync.core.versions import Entry
 from tests.core.strategies import version
 
@@ -17,11 +17,11 @@ DELETION = Entry((version(2, 1, deleted=True, base=b"x", vector=FILE.context, wa
 def test_a_deletion_made_in_another_cluster_deletes_nothing_here(
     *, apart: bool, fate: FileOutcome
 ) -> None:
-    assert fate_of(FILE, DELETION, dict(DELETION.context), apart=apart) is fate
+    assert decide_outcome(FILE, DELETION, dict(DELETION.context), apart=apart) is fate
 
 
 @pytest.mark.parametrize("apart", [False, True])
 def test_what_was_edited_since_stays_and_what_was_forgotten_is_asked_about(*, apart: bool) -> None:
-    assert fate_of(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
-    assert fate_of(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.ASKED
-    assert fate_of(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
+    assert decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
+    assert decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.ASKED
+    assert decide_outcome(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
