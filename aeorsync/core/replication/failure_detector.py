@@ -23,7 +23,7 @@ from typing import Final
 
 import msgspec
 
-PATIENCE: Final = 2
+TOLERATED_MISSES: Final = 2
 """Number of consecutive heartbeats that may be lost or late without effect."""
 MAX_PHI: Final = 300.0
 """The upper limit of phi. Smaller probabilities cannot be represented."""
@@ -108,14 +108,14 @@ class FailureDetector:
     def _limit_s(self) -> float:
         """The longest silence of an active node."""
         heartbeat_s = self._settings.heartbeat_s
-        limit_s = max(self._settings.suspicion_s, (PATIENCE + 1) * heartbeat_s)
+        limit_s = max(self._settings.suspicion_s, (TOLERATED_MISSES + 1) * heartbeat_s)
         return limit_s + max(0.0, self._due_s - heartbeat_s)
 
     def _phi(self, silence: float) -> float:
         pauses, settings = self._pauses, self._settings
         if len(pauses) < min(_FEW, settings.samples):
             return min(MAX_PHI, settings.phi_threshold * silence / self._limit_s)
-        late = silence - PATIENCE * self._due_s
+        late = silence - TOLERATED_MISSES * self._due_s
         if late <= 0:
             return 0.0
         mean = sum(pauses) / len(pauses)
