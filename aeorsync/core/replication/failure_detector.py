@@ -27,7 +27,7 @@ TOLERATED_MISSES: Final = 2
 """Number of consecutive heartbeats that may be lost or late without effect."""
 MAX_PHI: Final = 300.0
 """The upper limit of phi. Smaller probabilities cannot be represented."""
-_FEW: Final = 10
+_MIN_SAMPLES: Final = 10
 """Minimum number of intervals needed to estimate their variation."""
 
 
@@ -113,7 +113,7 @@ class FailureDetector:
 
     def _phi(self, silence: float) -> float:
         pauses, settings = self._pauses, self._settings
-        if len(pauses) < min(_FEW, settings.samples):
+        if len(pauses) < min(_MIN_SAMPLES, settings.samples):
             return min(MAX_PHI, settings.phi_threshold * silence / self._limit_s)
         late = silence - TOLERATED_MISSES * self._due_s
         if late <= 0:
