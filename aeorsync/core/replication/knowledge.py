@@ -40,14 +40,14 @@ class Ack(msgspec.Struct, frozen=True, array_like=True):
     vector: Vector
 
 
-def joined(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
+def merge_knowledge(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
     """Merge the knowledge of two nodes."""
     return {**ours, **{i: n for i, n in theirs.items() if n > ours.get(i, 0)}}
 
 
 def joined_vector(one: Vector, other: Vector) -> Vector:
     """Return the vector that covers all that either covers."""
-    return tuple(sorted(joined(dict(one), dict(other)).items()))
+    return tuple(sorted(merge_knowledge(dict(one), dict(other)).items()))
 
 
 def is_within(some: Knowledge, all_: Knowledge) -> bool:

@@ -22,7 +22,7 @@ import msgspec
 
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.protection import KDF_KEY_ENDING
-from aeorsync.core.replication.knowledge import Knowledge, is_within, joined
+from aeorsync.core.replication.knowledge import Knowledge, is_within, merge_knowledge
 from aeorsync.core.versions import Dot
 from aeorsync.errors import AeorError, StaleError, UnavailableError
 from aeorsync.runtime.clock import WallClock
@@ -111,15 +111,15 @@ class KnowledgeBook:
     def known(self) -> dict[int, int]:
         """Return all knowledge; a view opened afterwards holds every version it names."""
         with self._read():
-            known = joined(self._learnt, self._minted)
+            known = merge_knowledge(self._learnt, self._minted)
         head = self._store.head()
-        return joined(known, {head.incarnation: head.n} if head.n else {})
+        return merge_knowledge(known, {head.incarnation: head.n} if head.n else {})
 
     def learn(self, theirs: Knowledge) -> None:
         """Add a peer's knowledge, once we have applied all its entries; durable on return."""
         with self._read():
             if not is_within(theirs, self._learnt):
-                learnt = joined(self._learnt, theirs)
+                learnt = merge_knowledge(self._learnt, theirs)
                 _LEARNT.write(self._store, learnt)
                 self._learnt = learnt
 
