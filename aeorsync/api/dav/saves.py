@@ -30,7 +30,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core import modes
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.replication.knowledge import joined_vector
+from aeorsync.core.replication.knowledge import merge_vectors
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.bridge import await_result
@@ -312,7 +312,7 @@ class Client:
         context = known.context
         for one in entry.versions:
             if not one.deleted and self._content(one) == known.content:
-                context = joined_vector(context, one.context)
+                context = merge_vectors(context, one.context)
         return context
 
     def _seen(self, version: Version) -> Seen:

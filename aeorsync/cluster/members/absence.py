@@ -59,7 +59,7 @@ from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.deleted_elsewhere import FileOutcome, decide_outcome
-from aeorsync.core.replication.knowledge import Knowledge, is_within, joined_vector
+from aeorsync.core.replication.knowledge import Knowledge, is_within, merge_vectors
 from aeorsync.core.tree.diff import Descent, Difference
 from aeorsync.core.versions import Dot, Entry, Vector, decode_entry
 from aeorsync.errors import AeorError, AwayError, ConflictError, NotFoundError, UnavailableError
@@ -392,7 +392,7 @@ def _keep(items: Sequence[tuple[bytes, Vector]], draft: Draft) -> None:
         if entry is None:
             continue
         visible = visible_versions(entry)
-        context = joined_vector(entry.context, deletion)
+        context = merge_vectors(entry.context, deletion)
         for version in (visible.winner, *visible.losers):
             if not version.deleted:
                 draft.write(from_key(key), state_of(version), context, again=version)

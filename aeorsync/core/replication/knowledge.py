@@ -45,7 +45,7 @@ def merge_knowledge(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
     return {**ours, **{i: n for i, n in theirs.items() if n > ours.get(i, 0)}}
 
 
-def joined_vector(one: Vector, other: Vector) -> Vector:
+def merge_vectors(one: Vector, other: Vector) -> Vector:
     """Return the vector that covers all that either covers."""
     return tuple(sorted(merge_knowledge(dict(one), dict(other)).items()))
 

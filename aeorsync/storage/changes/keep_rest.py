@@ -24,7 +24,7 @@ from functools import reduce
 
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.replication.knowledge import is_within, joined_vector
+from aeorsync.core.replication.knowledge import is_within, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import former_names, is_kept, tombstone_of_name
@@ -51,7 +51,7 @@ def extend_base(
         and not covers(base, version.dot)
         and any(covers(base, dot) for dot in former_names(draft.entry, key, version, author))
     ]
-    return reduce(joined_vector, (version.context for version in again), base)
+    return reduce(merge_vectors, (version.context for version in again), base)
 
 
 def is_gone(draft: Draft, path: TreePath, entry: Entry, base: Vector | None) -> bool:
@@ -101,10 +101,10 @@ def keep_rest(
         for version in entry.versions
         if not covers(gone, version.dot) and any(is_same_state(version, other) for other in others)
     ]
-    known = joined_vector(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
+    known = merge_vectors(Entry(tuple(v for v in entry.versions if v not in beside)).context, gone)
     if not any(covers(known, version.dot) for version in beside):
         return draft.write(path, state_of(best), known, best)
     # No vector covers the removed versions without the others, so rewrite all of them.
-    known = joined_vector(entry.context, gone)
+    known = merge_vectors(entry.context, gone)
     new = [draft.write(path, state_of(one), known, one) for one in reversed(stays)]
     return new[-1]
