@@ -70,7 +70,7 @@ def is_tombstone(entry: Entry) -> bool:
     return all(version.deleted for version in entry.versions)
 
 
-def died(entry: Entry) -> int:
+def deleted_at_ms(entry: Entry) -> int:
     """Return the time of a tombstone's last deletion, in milliseconds since the Unix epoch."""
     return max(wall_ms(version.stamp) for version in entry.versions)
 
