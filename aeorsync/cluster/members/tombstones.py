@@ -28,7 +28,7 @@ from aeorsync.core.replication.knowledge import (
     Ack,
     Knowledge,
     deleted_at_ms,
-    heard,
+    acknowledged_knowledge,
     is_tombstone,
     is_within,
     knows,
@@ -197,7 +197,7 @@ class TombstoneCollector:
             # A new member has to publish its knowledge, too: others wait for it, even if it never
             # gets the tombstones in question.
             is_late = ours is None and self._node in members and bool(acks)
-            vectors = heard(acks, members, known)
+            vectors = acknowledged_knowledge(acks, members, known)
             for key, data in view.tombstones(system=True):
                 if key.startswith(REPLACED):
                     continue  # `storage.maintenance.thinning` removes them
