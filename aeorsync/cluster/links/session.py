@@ -40,7 +40,7 @@ from aeorsync.core.replication.peer_state import (
     ClockSample,
     LinkEvent,
     estimate,
-    unsettled,
+    unsettled_reason,
 )
 from aeorsync.errors import (
     AeorError,
@@ -246,7 +246,7 @@ class NodeSession:
     def _note_clock(self) -> str | None:
         """Put the clock estimate into the link's status; return why data may not flow, or None."""
         self._link.status.clock = self._clock.estimate
-        return unsettled(self._clock.estimate)
+        return unsettled_reason(self._clock.estimate)
 
     async def _calibrate(self) -> None:
         missed = 0

@@ -19,7 +19,7 @@ A dash means that the event came late and changes nothing. `diagram` draws the t
 `docs/design.md`.
 
 The clocks have *settled* when they were compared often enough, are at most 30 s apart, and the way
-to the peer is even enough for its deadlines to mean something (`unsettled`).
+to the peer is even enough for its deadlines to mean something (`unsettled_reason`).
 """
 
 from collections.abc import Sequence
@@ -152,7 +152,7 @@ def estimate(samples: Sequence[ClockSample]) -> ClockEstimate:
     )
 
 
-def unsettled(clock: ClockEstimate) -> str | None:
+def unsettled_reason(clock: ClockEstimate) -> str | None:
     """Return why data may not flow yet; None when the clock has settled."""
     if clock.samples < MIN_SAMPLES:
         return f"the clock was compared {clock.samples} times, {MIN_SAMPLES} are needed"

@@ -10,7 +10,7 @@ from aeorsync.core.replication.peer_state import (
     diagram,
     estimate,
     next_state,
-    unsettled,
+    unsettled_reason,
 )
 
 DISCONNECTED, HONEYMOON, ACTIVE, PAUSED = LinkState
@@ -61,7 +61,7 @@ def test_an_answer_that_seems_to_come_before_the_question_has_no_negative_round_
 
 
 def test_nothing_is_known_without_samples() -> None:
-    assert (estimate([]).samples, bool(unsettled(estimate([])))) == (0, True)
+    assert (estimate([]).samples, bool(unsettled_reason(estimate([])))) == (0, True)
 
 
 def test_slow_exchanges_do_not_spoil_the_estimate() -> None:
@@ -87,15 +87,15 @@ def test_slow_exchanges_do_not_spoil_the_estimate() -> None:
 def test_a_clock_settles_when_it_was_compared_often_and_is_near_enough(
     offset: int, count: int, complaint: str | None
 ) -> None:
-    reason = unsettled(estimate([sample(offset, 1, 1)] * count))
+    reason = unsettled_reason(estimate([sample(offset, 1, 1)] * count))
     assert complaint in reason if complaint else reason is None
 
 
 def test_a_way_that_is_too_uneven_does_not_settle_and_one_slow_probe_is_forgiven() -> None:
     slow = [sample(0, 1, 1), sample(0, 5000, 0)] * 4
-    assert "round trips differ by 5.0 s" in unsettled(estimate(slow))
+    assert "round trips differ by 5.0 s" in unsettled_reason(estimate(slow))
     once = [sample(0, 1, 1)] * 4 + [sample(0, 5000, 0)] + [sample(0, 1, 1)] * 3
-    assert unsettled(estimate(once)) is None
+    assert unsettled_reason(estimate(once)) is None
     assert MAX_JITTER_MS < 5000  # a probe that takes longer gets no answer at all
 
 
