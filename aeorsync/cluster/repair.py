@@ -37,7 +37,7 @@ from aeorsync.cluster.pull.cycle import (
 )
 from aeorsync.cluster.pull.plan import Problem, make_plan
 from aeorsync.core.hashing import parse_hash
-from aeorsync.core.tree.diff import Descent, Difference, Ours
+from aeorsync.core.tree.diff import Descent, Difference, LocalTree
 from aeorsync.core.tree.nodes import Node, Reader
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, NotFoundError
 from aeorsync.remote.peer import TreeNodesResponse
@@ -190,11 +190,11 @@ class _Repair:
 
     # Comparing, in a thread
 
-    def _pairs(self, view: View) -> Iterator[tuple[Descent, Ours]]:
+    def _pairs(self, view: View) -> Iterator[tuple[Descent, LocalTree]]:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
         ours = self.context.repository.trees.ours(view.head)
         for descent, tree in zip((self.lives, self.graves), ours, strict=True):
-            yield descent, Ours(tree.root, partial(_read_named, tree.read))
+            yield descent, LocalTree(tree.root, partial(_read_named, tree.read))
 
     def _begin(self) -> None:
         with self.context.repository.view() as view:

@@ -81,7 +81,7 @@ def _parts(node: Node, after: bytes) -> list[tuple[int, bytes, bytes]]:
 
 
 @dataclass(frozen=True, slots=True)
-class Ours:
+class LocalTree:
     """The current state of the local tree."""
 
     root: bytes
@@ -121,7 +121,7 @@ class Descent:
         if root != EMPTY:
             self._want(TreePosition(root), _ROOT_LEVEL)
 
-    def begin(self, ours: Ours) -> Iterator[Difference]:
+    def begin(self, ours: LocalTree) -> Iterator[Difference]:
         """Compare the roots, and return the differences known from them alone; call this first."""
         if self._root == ours.root:
             self._wanted.clear()
@@ -147,7 +147,7 @@ class Descent:
         """Check a needed node against its name, its position and the rules of the tree."""
         check_node(body, self._wanted[self._level_of[name]][name])
 
-    def take(self, name: bytes, body: bytes, ours: Ours) -> Iterator[Difference]:
+    def take(self, name: bytes, body: bytes, ours: LocalTree) -> Iterator[Difference]:
         """Check a needed node, and compare it with our tree.
 
         Returns the differences that this node reveals, ascending. Read them before the next step.
@@ -159,7 +159,7 @@ class Descent:
             return _compare(node, position, ours)
         return self._enter(children(position, node), ours)
 
-    def _enter(self, positions: list[TreePosition], ours: Ours) -> Iterator[Difference]:
+    def _enter(self, positions: list[TreePosition], ours: LocalTree) -> Iterator[Difference]:
         held = [ours.first_key(position) for position in positions]
         for position, first in zip(positions, held, strict=True):
             if first is None:
@@ -189,7 +189,7 @@ def check_node(body: bytes, position: TreePosition) -> Node:
     return node
 
 
-def _compare(node: Node, position: TreePosition, ours: Ours) -> Iterator[Difference]:
+def _compare(node: Node, position: TreePosition, ours: LocalTree) -> Iterator[Difference]:
     """Compare a leaf with the same range of keys in our tree."""
     stop = None if position.is_edge else node.keys[-1] + b"\0"
     mine = scan(ours.root, ours.read, position.start, stop)
@@ -210,7 +210,7 @@ def _compare(node: Node, position: TreePosition, ours: Ours) -> Iterator[Differe
 
 
 def _around(
-    positions: list[TreePosition], held: list[bytes | None], ours: Ours
+    positions: list[TreePosition], held: list[bytes | None], ours: LocalTree
 ) -> Iterator[Difference]:
     """Yield the items of our tree that lie beside the nodes that both trees hold."""
     for position, first in zip(positions, held, strict=True):

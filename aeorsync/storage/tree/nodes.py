@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from aeorsync.core.tree.diff import Ours
+from aeorsync.core.tree.diff import LocalTree
 from aeorsync.core.tree.nodes import Node
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
@@ -48,9 +48,9 @@ class Trees:
         """Return a decoded tree node. Raises `CorruptError` if it is missing or damaged."""
         return self._cache.read(name)
 
-    def ours(self, head: Head) -> tuple[Ours, Ours]:
+    def ours(self, head: Head) -> tuple[LocalTree, LocalTree]:
         """Return a head's live tree and its tree of tombstones, for comparing with a peer's."""
-        return Ours(head.root, self._cache.read), Ours(head.graves, self._cache.read)
+        return LocalTree(head.root, self._cache.read), LocalTree(head.graves, self._cache.read)
 
     def missing(self, names: Collection[bytes]) -> set[bytes]:
         """Return the ids of tree nodes that this node does not hold."""

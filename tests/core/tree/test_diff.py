@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.check import TreePosition, children
-from aeorsync.core.tree.diff import Descent, Ours, check_node
+from aeorsync.core.tree.diff import Descent, LocalTree, check_node
 from aeorsync.core.tree.merkle import MAX_ITEMS, is_boundary
 from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, encode_node
 from aeorsync.errors import BadRequestError
@@ -19,7 +19,7 @@ KEYS = [b"k%04d" % number for number in range(3000)]
 def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
     """Check that a descent tells what a plain comparison tells; returns what it asked for."""
     shelf, exchanges = Shelf(), []
-    tree, descent = Ours(shelf.grow(ours), shelf.read), Descent(shelf.grow(theirs))
+    tree, descent = LocalTree(shelf.grow(ours), shelf.read), Descent(shelf.grow(theirs))
     found = list(descent.begin(tree))
     while names := descent.wanted(limit):
         exchanges.append(names)
@@ -80,7 +80,7 @@ def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
 
 def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
     shelf = Shelf()
-    tree = Ours(EMPTY, shelf.read)
+    tree = LocalTree(EMPTY, shelf.read)
     descent = Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
     list(descent.begin(tree))
     while names := descent.wanted(4):
@@ -91,7 +91,7 @@ def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
 
 def test_a_node_that_is_gone_costs_what_is_below_it_and_nothing_else() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
-    tree, descent = Ours(EMPTY, shelf.read), Descent(theirs)
+    tree, descent = LocalTree(EMPTY, shelf.read), Descent(theirs)
     found = [
         *descent.begin(tree),
         *descent.take(theirs, shelf.nodes[theirs], tree),
@@ -169,4 +169,4 @@ def test_one_node_in_two_places_is_refused() -> None:
     body = encode_node(top)
     descent = Descent(node_id(body))
     with pytest.raises(BadRequestError, match="two places"):
-        descent.take(node_id(body), body, Ours(EMPTY, lambda _: EMPTY_NODE))
+        descent.take(node_id(body), body, LocalTree(EMPTY, lambda _: EMPTY_NODE))
