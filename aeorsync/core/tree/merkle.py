@@ -70,7 +70,7 @@ class Leaf(msgspec.Struct, frozen=True, gc=False):
     name: bytes
 
 
-def cut_ahead(items: Mapping[bytes, bytes]) -> dict[bytes, Leaf]:
+def precompute_leaves(items: Mapping[bytes, bytes]) -> dict[bytes, Leaf]:
     """Precompute for `edit` the leaves that the items would form alone, by first key."""
     work = _Work(lambda _: EMPTY_NODE)
     cutter = _Cutter(0, work)

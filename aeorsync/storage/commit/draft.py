@@ -481,8 +481,8 @@ class Draft:
             ended=(*self.ended, self.last_dot),
             edits=edits,
             conflicts=marks.found,
-            live_leaves=merkle.cut_ahead({k: one.data for k, one in edits.items() if one.is_live}),
-            dead_leaves=merkle.cut_ahead(
+            live_leaves=merkle.precompute_leaves({k: one.data for k, one in edits.items() if one.is_live}),
+            dead_leaves=merkle.precompute_leaves(
                 {key: one.data for key, one in edits.items() if not one.is_live}
             ),
         )

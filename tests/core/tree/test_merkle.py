@@ -116,7 +116,7 @@ def test_leaves_that_were_cut_ahead_change_nothing_about_the_result(seed: int) -
         others = {
             key: draw.choice([None, b"x"]) for key in draw.sample(KEYS, draw.choice([0, 4, 40]))
         }
-        ahead = merkle.cut_ahead(items)
+        ahead = merkle.precompute_leaves(items)
         assert ahead
         assert edit(root, shelf.read, items | others, ahead) == edit(
             root, shelf.read, items | others
