@@ -52,7 +52,7 @@ def is_boundary(level: int, key: bytes) -> bool:
     return int.from_bytes(head) < _BOUNDARY
 
 
-class Edited(msgspec.Struct, frozen=True):
+class EditResult(msgspec.Struct, frozen=True):
     """The result of an edit."""
 
     root: bytes
@@ -89,14 +89,14 @@ def edit(
     read: Reader,
     edits: dict[bytes, bytes | None],
     ahead: Mapping[bytes, Leaf] | None = None,
-) -> Edited:
+) -> EditResult:
     """Set (bytes) and remove (None) keys; removing an absent key changes nothing.
 
     Cost is O(edits * height), whatever the size of the tree. Leaves that were cut ``ahead`` are
     used where they fit; the result is the same with any, or none.
     """
     if not edits:
-        return Edited(root, {}, set(), {})
+        return EditResult(root, {}, set(), {})
     work = _Work(read)
     if len(edits) <= _FEW:
         with suppress(_NewCutsError):
@@ -140,12 +140,12 @@ class _Work:
         self.bodies[name] = body
         return name
 
-    def done(self, root: bytes) -> Edited:
+    def done(self, root: bytes) -> EditResult:
         self.dropped.discard(EMPTY)
         for name in self.dropped & self.bodies.keys():
             self.dropped.discard(name)
             del self.bodies[name], self.made[name]
-        return Edited(root, self.bodies, self.dropped, self.made)
+        return EditResult(root, self.bodies, self.dropped, self.made)
 
 
 class _NewCutsError(Exception):

@@ -16,7 +16,7 @@ import msgspec
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.schedule import months_before
-from aeorsync.core.tree.merkle import Edited
+from aeorsync.core.tree.merkle import EditResult
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.core.versions import Version
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, UnavailableError
@@ -162,7 +162,7 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
 
 
 def change_trees(
-    repository: Repository, draft: Draft, record: Snapshot | Fork, live: Edited, dead: Edited
+    repository: Repository, draft: Draft, record: Snapshot | Fork, live: EditResult, dead: EditResult
 ) -> None:
     """Replace the trees of a snapshot or fork, unless its record has changed."""
     known = read_snapshots(draft.view, repository.read), read_forks(draft.view, repository.read)

@@ -18,7 +18,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.core.merge import Visible, visible_versions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.merkle import Edited
+from aeorsync.core.tree.merkle import EditResult
 from aeorsync.core.tree.nodes import EMPTY, EMPTY_NODE, Node, Reader, child_id, decode_node
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
@@ -95,7 +95,7 @@ class NodeCache:
         read = self.read_once if once else self.read
         return ReadAhead(read) if self._store.is_shared else read
 
-    def add(self, made: Edited) -> None:
+    def add(self, made: EditResult) -> None:
         """Add the nodes of an edited tree, which the next readers need."""
         with self._lock:
             for name, node in made.nodes.items():
