@@ -59,7 +59,7 @@ from aeorsync.cluster.pull.plan import (
 )
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
-from aeorsync.core.replication.cursors import Cursor, parse_cursor, format_cursor
+from aeorsync.core.replication.cursors import Cursor, format_cursor, parse_cursor
 from aeorsync.core.replication.knowledge import Knowledge, is_vector, to_vector
 from aeorsync.core.versions import Content, Vector, decode_entry
 from aeorsync.core.write_rights import Filters

@@ -27,7 +27,7 @@ from blake3 import blake3
 
 from aeorsync.core.globs import Globs
 from aeorsync.core.paths import TreePath, resolve_link
-from aeorsync.core.replication.cursors import Cursor, parse_hex, format_hex
+from aeorsync.core.replication.cursors import Cursor, format_hex, parse_hex
 from aeorsync.core.versions import Entry, Vector
 
 CUT: Final = 262_144

@@ -56,10 +56,10 @@ from aeorsync.core.merge import Visible, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.replication.cursors import (
     Cursor,
-    parse_cursor,
-    parse_hex,
     format_cursor,
     format_hex,
+    parse_cursor,
+    parse_hex,
 )
 from aeorsync.core.replication.knowledge import to_vector
 from aeorsync.core.versions import Entry, Kind, Version

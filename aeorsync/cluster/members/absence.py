@@ -523,7 +523,10 @@ def _add(  # arguments are bound with `partial`
                 found.entries[key] = _dots(entry)
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
-            if tombstone is not None and judge(decode_entry(there), tombstone, ours) is FileOutcome.ASKED:
+            if (
+                tombstone is not None
+                and judge(decode_entry(there), tombstone, ours) is FileOutcome.ASKED
+            ):
                 found.obsolete_tombstones.append((key, tombstone))
 
 

@@ -27,8 +27,8 @@ from aeorsync.core.paths import join, to_key
 from aeorsync.core.replication.knowledge import (
     Ack,
     Knowledge,
-    deleted_at_ms,
     acknowledged_knowledge,
+    deleted_at_ms,
     is_tombstone,
     is_within,
     knows,
@@ -202,7 +202,11 @@ class TombstoneCollector:
                 if key.startswith(REPLACED):
                     continue  # `storage.maintenance.thinning` removes them
                 entry = decode_entry(data)
-                if not is_tombstone(entry) or deleted_at_ms(entry) > limit or not knows_past(known, entry):
+                if (
+                    not is_tombstone(entry)
+                    or deleted_at_ms(entry) > limit
+                    or not knows_past(known, entry)
+                ):
                     continue
                 if all(knows(vector, entry) for vector in vectors):
                     droppable.append((key, entry))

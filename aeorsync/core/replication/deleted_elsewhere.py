@@ -32,7 +32,9 @@ class FileOutcome(Enum):
     ASKED = "somebody decides"
 
 
-def decide_outcome(file: Entry, deletion: Entry | None, known: Knowledge, *, apart: bool) -> FileOutcome:
+def decide_outcome(
+    file: Entry, deletion: Entry | None, known: Knowledge, *, apart: bool
+) -> FileOutcome:
     """Decide the outcome for a file that another node does not have.
 
     ``deletion`` is that node's entry for the path, or None. ``known`` is that node's knowledge.

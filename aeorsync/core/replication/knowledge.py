@@ -75,7 +75,9 @@ def deleted_at_ms(entry: Entry) -> int:
     return max(wall_ms(version.stamp) for version in entry.versions)
 
 
-def acknowledged_knowledge(acks: Mapping[int, Ack], members: Collection[int], ours: Knowledge) -> list[Knowledge]:
+def acknowledged_knowledge(
+    acks: Mapping[int, Ack], members: Collection[int], ours: Knowledge
+) -> list[Knowledge]:
     """Return the knowledge of each member that counts under rules 2 and 3.
 
     A member counts as knowing nothing if it has published nothing, or if its published knowledge

@@ -55,7 +55,9 @@ def node_problem(position: TreePosition, node: Node) -> str | None:
         return "it is empty"
     if node.level and any(len(ref) != _REFERENCE or not child_count(ref) for ref in node.values):
         return "a reference in it is malformed"
-    return next(_position_mismatches(position, node), None) or _cut_problem(node, is_edge=position.is_edge)
+    return next(_position_mismatches(position, node), None) or _cut_problem(
+        node, is_edge=position.is_edge
+    )
 
 
 def _position_mismatches(position: TreePosition, node: Node) -> Iterator[str]:

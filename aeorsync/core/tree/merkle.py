@@ -42,7 +42,7 @@ MAX_ITEMS = 192
 MAX_KEY_BYTES = 64 * 1024
 _BOUNDARY = (1 << 32) // FANOUT
 _SALT = b"aeorsync tree 1 "
-_FEW = 8
+_MAX_FAST_PATH_EDITS = 8
 """Maximum number of edits for which it is likely that no node boundary moves."""
 
 
@@ -98,7 +98,7 @@ def edit(
     if not edits:
         return EditResult(root, {}, set(), {})
     work = _Work(read)
-    if len(edits) <= _FEW:
+    if len(edits) <= _MAX_FAST_PATH_EDITS:
         with suppress(_NewCutsError):
             return work.done(_edit_within(root, sorted(edits.items()), work)[0])
         work = _Work(read)

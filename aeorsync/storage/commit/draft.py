@@ -481,7 +481,9 @@ class Draft:
             ended=(*self.ended, self.last_dot),
             edits=edits,
             conflicts=marks.found,
-            live_leaves=merkle.precompute_leaves({k: one.data for k, one in edits.items() if one.is_live}),
+            live_leaves=merkle.precompute_leaves(
+                {k: one.data for k, one in edits.items() if one.is_live}
+            ),
             dead_leaves=merkle.precompute_leaves(
                 {key: one.data for key, one in edits.items() if not one.is_live}
             ),

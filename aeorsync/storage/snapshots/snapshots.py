@@ -162,7 +162,11 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
 
 
 def change_trees(
-    repository: Repository, draft: Draft, record: Snapshot | Fork, live: EditResult, dead: EditResult
+    repository: Repository,
+    draft: Draft,
+    record: Snapshot | Fork,
+    live: EditResult,
+    dead: EditResult,
 ) -> None:
     """Replace the trees of a snapshot or fork, unless its record has changed."""
     known = read_snapshots(draft.view, repository.read), read_forks(draft.view, repository.read)

@@ -199,7 +199,15 @@ def test_an_unknown_forged_foreign_or_future_place_starts_from_the_beginning(
     epoch, seq = call.repository.epoch, call.repository.head.seq
     wrong = (epoch ^ 1, seq), (epoch, seq + 10**6)
     places = [Cursor(*at, phase, b"b") for at in wrong for phase in Phase]
-    for since in ("", "ab", "00" * 32, "f" * 64, "0123" * 100, "AB" * 32, *map(format_hex, places)):
+    for since in (
+        "",
+        "ab",
+        "00" * 32,
+        "f" * 64,
+        "0123" * 100,
+        "AB" * 32,
+        *map(format_hex, places),
+    ):
         answer = diff(call, since_root_hash=since)
         assert (told(answer), answer["full"]) == ({"files_added": ["/a"]}, True), since
     for cursor in ("", "garbage", "k" * 10_000, "\u0000", "kwABAMQA", *map(format_cursor, places)):

@@ -8,10 +8,10 @@ import pytest
 from aeorsync.core.replication.cursors import (
     Cursor,
     Phase,
-    parse_cursor,
-    parse_hex,
     format_cursor,
     format_hex,
+    parse_cursor,
+    parse_hex,
 )
 
 CURSORS = pytest.mark.parametrize(

@@ -13,7 +13,9 @@ FILE, EDITED = (
 DELETION = Entry((version(2, 1, deleted=True, base=b"x", vector=FILE.context, wall_ms=2000),))
 
 
-@pytest.mark.parametrize(("apart", "fate"), [(False, FileOutcome.DELETED), (True, FileOutcome.ASKED)])
+@pytest.mark.parametrize(
+    ("apart", "fate"), [(False, FileOutcome.DELETED), (True, FileOutcome.ASKED)]
+)
 def test_a_deletion_made_in_another_cluster_deletes_nothing_here(
     *, apart: bool, fate: FileOutcome
 ) -> None:
@@ -22,6 +24,8 @@ def test_a_deletion_made_in_another_cluster_deletes_nothing_here(
 
 @pytest.mark.parametrize("apart", [False, True])
 def test_what_was_edited_since_stays_and_what_was_forgotten_is_asked_about(*, apart: bool) -> None:
-    assert decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
+    assert (
+        decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
+    )
     assert decide_outcome(EDITED, None, dict(EDITED.context), apart=apart) is FileOutcome.ASKED
     assert decide_outcome(EDITED, None, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
