@@ -304,7 +304,7 @@ def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
     if user_id != caller.user and not caller.is_root:
         raise DeniedError("only root makes keys for others")
     if caller.access.is_nobody or (caller.key_id is None and not caller.is_root):
-        raise DeniedError("nothing was granted to this key, so there is nothing to pass on")
+        raise DeniedError("this key has no permissions, so it cannot grant any")
     return user_id
 
 
@@ -357,7 +357,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
             user = call.node.accounts.users.get(old.user_id)
             limits = () if user is None else user.limits
             if access_of(old, limits).is_nobody:
-                text = "its maker has no rules now, so it shows nothing; make a new link"
+                text = "the link's creator has no permissions now; create a new link"
                 raise ConflictError(text)
             bounds = tuple(dict.fromkeys((*old.bounds, *filter(None, limits))))
             return msgspec.structs.replace(old, **changes, bounds=bounds)

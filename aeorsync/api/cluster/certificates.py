@@ -88,7 +88,7 @@ async def revoke(call: Call) -> Json[CertificateState]:
     permissions.require_person(call, "cannot revoke a certificate")
     node_id, node = parse_id(call.request.path_params["node_id"]), call.node
     if node_id == node.member.node_id:
-        raise ConflictError("a node cannot shut out itself; ask another node of the cluster")
+        raise ConflictError("a node cannot revoke its own certificate; use another node")
     if node_id not in await node.member.roster.members():
         raise NotFoundError(f"node {node_id} is no member of this cluster")
     revocations, now = node.member.roster.revocations, node.wall.now_ms() // 1000

@@ -487,7 +487,7 @@ class StoredFrames:
         for chunk in found:
             at = self._ranges[chunk.id]
             if (chunk.codec, chunk.size, len(chunk.data)) != (at.codec, at.size, at.stored):
-                raise CorruptError("a chunk was stored anew while it was sent")
+                raise CorruptError("a chunk was rewritten while it was being sent")
         return found
 
 

@@ -149,7 +149,7 @@ class Gate:
             all(self._is_true(part.address, one) != one.is_negated for one in part.conditions)
             for part in lists
         ):
-            raise PreconditionError("what the If header says does not hold; nothing was changed")
+            raise PreconditionError("the If header is not satisfied; nothing was changed")
 
     def find(self, requested: TreePath) -> TreePath:
         """Return the tree path that a client's path refers to."""

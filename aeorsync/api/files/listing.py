@@ -572,7 +572,7 @@ class _SortKeys:
             if self.size < self._taken:
                 return
         if self._taken + MIB > MAX_KEYS:
-            text = "there are too many names in it for one listing; ask for a part, with limit"
+            text = "the folder has too many names for one listing; request a page with limit"
             raise TooLargeError(text)
         self.share.take(MIB)
         self._taken += MIB

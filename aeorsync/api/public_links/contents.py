@@ -241,7 +241,7 @@ class _FolderTotals:
 async def send_contents(visit: Visit) -> Response:
     """Send the file at the path, or the folder as a ZIP archive."""
     if visit.link.hand_in:
-        raise DeniedError("files are handed in here, and none can be had: curl -T FILE LINK/")
+        raise DeniedError("this link only accepts uploads: curl -T FILE LINK/")
     call, node = visit.call, visit.call.node
     is_head = call.request.method == "HEAD"
     query = Query.of(call)

@@ -88,7 +88,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     if not link_visit.link.hand_in:
         raise DeniedError("this link does not accept uploads")
     if not link_visit.below or call.raw_path.endswith("/"):
-        raise BadRequestError("say what to call the file: curl -T FILE LINK/")
+        raise BadRequestError("specify a file name: curl -T FILE LINK/")
     if link_visit.path.startswith(HIDDEN):
         raise BadRequestError("this name is reserved for the node")
     if link_visit.path[len(link_visit.link.path) :].strip("/").count("/") > MAX_DEPTH:

@@ -242,7 +242,7 @@ class _Client:
 
     def _reset(self, present: Head) -> list[bytes]:
         self._transition, self._is_ready = self._between(None, present), False
-        reason = "what changed since can no longer be told; forget everything, it comes anew"
+        reason = "the changes are no longer available; discard all results, which follow again"
         return [self._format("reset", {"reason": reason})]
 
     def _between(

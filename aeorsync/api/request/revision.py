@@ -71,7 +71,7 @@ def _check_revision_supported(sees: Revisions, query: Query, root: str | None) -
     ):
         raise BadRequestError("this cannot be done in the past; nothing was changed")
     if is_fork and is_past:
-        raise BadRequestError("ask for a fork or for the past, not for both")
+        raise BadRequestError("request a fork or a past revision, not both")
     if root and query.text("snapshot"):
         raise BadRequestError("request a snapshot or a version of the tree, not both")
 

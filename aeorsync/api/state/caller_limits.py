@@ -228,7 +228,7 @@ class WalkLimit:
         """
         count = self._requested.get(owner, 0)
         if count >= WAITING or sum(self._requested.values()) >= _MAX_TOTAL_WAITING:
-            raise OverloadedError("this node lists too much at once; ask again")
+            raise OverloadedError("this node has too many listings queued; try again")
         self._requested[owner] = count + 1
         try:
             work = self.run_continuation(walk, owner)
