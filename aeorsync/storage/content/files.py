@@ -27,22 +27,22 @@ from aeorsync.storage.store.compression import PLAIN, pack, unchecked, unpack
 from aeorsync.storage.store.proven_time import ProvenTime
 
 _READ_BATCH = 1 << 20
-"""Plain bytes read at a time for a client, which waits for the first of them."""
+"""Uncompressed bytes per read for a client, which waits for the first batch."""
 _PROVE_BATCH = 4 << 20
-"""Plain bytes read at a time to compute a hash."""
+"""Uncompressed bytes per read when computing a hash."""
 _AHEAD = 256 << 20
-"""Plain bytes that a reader says it needs next, if a chunk is missing."""
+"""Uncompressed bytes that a reader reports as needed next when a chunk is missing."""
 _LONG = 1 << 20
-"""Bytes from which on a file is durable in a shared store before it is committed."""
+"""Files larger than this are flushed to a shared store before they are committed."""
 _SHORT = 64 << 10
-"""Bytes up to which a shared store is not asked whether it holds a file."""
+"""Files up to this size are sent to a shared store without checking if it has them."""
 _TOGETHER = 64
 """Chunks read at a time by `FileReader.hashes`."""
 KEEP_MS: Final = 7 * 24 * 3_600_000
 
 
 class LostChunkError(CorruptError):
-    """Chunks that a file needs are damaged or not here; a peer may hold them."""
+    """Chunks that a file needs are damaged or missing. A peer may have them."""
 
     def __init__(self, message: str, chunks: Collection[bytes]) -> None:
         super().__init__(message)
@@ -60,11 +60,11 @@ class Upload:
     def __init__(
         self, store: Store, ended: Callable[[Content], None], take: Callable[[int], None]
     ) -> None:
-        """Begin a file.
+        """Begin an upload.
 
-        ``ended`` is called with the finished content; see `storage.commit.sweep_guard`. ``take``
-        is called with the size of new chunks before they are stored; raises when there is no disk
-        space for them; see `storage.store.disk_space`.
+        ``ended`` is called with the finished content (see `storage.commit.sweep_guard`). ``take``
+        is called with the size of new chunks before they are stored, and raises if there is not
+        enough disk space (see `storage.store.disk_space`).
         """
         self._take = take
         self._store = store
@@ -96,7 +96,8 @@ class Upload:
         depth, refs = self._references.finish()
         self._store_waiting()
         if self._store.is_shared and self.size > _LONG:
-            # Only its sender waits for the bucket; at the commit, all writers would.
+            # Flush now so that only this client waits for the bucket, not all writers at the
+            # commit.
             self._store.flush()
         content = Content(self._whole.digest(), self.size, depth, refs)
         self._ended(content)
@@ -113,7 +114,7 @@ class Upload:
     def _store_waiting(self) -> None:
         waiting, self._waiting = self._waiting, []
         if self._store.is_shared and self.size <= _SHORT:
-            # Sending it takes less time than asking before whether it is held.
+            # Sending a small file is faster than first checking whether it is stored.
             self._store.put_chunks([pack(chunk.id, chunk.data) for chunk in waiting])
         else:
             store_chunks(self._store, waiting, self._take)
@@ -144,10 +145,10 @@ def store_chunks(
 
 
 class ChunkSource(Protocol):
-    """Gives a `FileReader` its chunks; a `Store` is one."""
+    """Supplies chunks to a `FileReader`. A `Store` implements this protocol."""
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """Return chunks in the order asked, unchecked, without the missing ones."""
+        """Return unverified chunks in the requested order, omitting missing ones."""
 
     def quarantine(self, ids: Collection[bytes]) -> None:
         """Record that these chunks are damaged or lost."""
@@ -160,21 +161,21 @@ class Peeking:
         self._store = store
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
+        """See `ChunkSource`."""
         return self._store.peek(ids)
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
+        """See `ChunkSource`."""
 
 
 class FileReader:
-    """Reads checked bytes out of a store. Safe from any thread."""
+    """Reads verified file content from a store. Thread-safe."""
 
     def __init__(self, store: ChunkSource, may_lack: Callable[[], bool] = lambda: False) -> None:
-        """Read from a store.
+        """Create a reader for a store.
 
-        ``may_lack`` says whether other nodes may have to keep a chunk that is not here. If not, it
-        is recorded as lost, so that it is fetched from a peer.
+        ``may_lack`` returns whether a missing chunk may legitimately be stored only on other
+        nodes. If not, a missing chunk is recorded as lost, so that it is fetched from a peer.
         """
         self._store = store
         self._may_lack = may_lack
@@ -300,9 +301,9 @@ def lacking(
     reader: FileReader,
     contents: Collection[Content],
 ) -> tuple[dict[bytes, int], bool]:
-    """Return the missing chunks of some files; see `Repository.lacking`.
+    """Return the missing chunks of the given files. See `Repository.lacking`.
 
-    ``missing`` is `Store.missing`, or `Store.touch` for files that somebody relies on.
+    ``missing`` is `Store.missing`, or `Store.touch` if the caller depends on the files.
     """
     # Dictionaries keep the order of the files: chunks are fetched and stored in the order in which
     # they will be read.
@@ -360,7 +361,7 @@ class LostChunks:
             return []
         missing = self._store.missing({bytes.fromhex(name) for name in notes})
         if len(missing) < len(notes):
-            # New copies may not be durable yet; their records must not be removed before.
+            # Make the new copies durable before removing their records.
             self._store.flush()
         now_ms = self._proven.now_ms()
         found: list[bytes] = []

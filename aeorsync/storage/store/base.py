@@ -29,10 +29,12 @@ CARE = "care"
 AHEAD = Note(CARE, "ahead", FLAG)
 """The local record that says that versions may have stamps from the future."""
 PERMIT = Note(CARE, "permit", RAW)
-"""The local record that names the one garbage collection which may drop what other nodes keep."""
+"""The local record that identifies the one garbage collection allowed to evict other nodes'
+content."""
 MISSING = Note(CARE, "missing", DECIMAL)
-"""The local record of a store that was opened without some of its packs, since when it may lack
-anything; removed once all is here again that files need."""
+"""The local record of when a store was opened without some of its packs and may lack any chunk.
+
+It is removed once all chunks that files need are present again."""
 LOST = Notes("lost chunks", DECIMAL)
 """The local records that name damaged chunks; see `storage.content.files`."""
 UNREAD = Notes("unread chunks", RAW)
@@ -40,17 +42,17 @@ UNREAD = Notes("unread chunks", RAW)
 SHORT_MS = 15 * 60_000
 """How long garbage collection spares a touched chunk while the disk is full."""
 MAX_ANSWERS = 64 << 20
-"""Bytes of kept answers (`Commit.answers`); beyond it, the oldest are removed."""
+"""Maximum bytes of stored responses (`Commit.answers`). The oldest are removed first."""
 BACKUP_DAYS = 7
 """How long a shared store keeps removed chunks in its bucket, for backups of its database."""
 ANSWER_COST = 128
-"""Bytes that each kept answer counts for in addition to its own."""
+"""Overhead in bytes that is counted for each stored response."""
 TOUCH_MS = 12 * 3_600_000
 """A chunk touched within this time is not touched again, which saves writes."""
 
 
 Place: TypeAlias = tuple[int, int, bytes, int]
-"""Where a durable chunk is: number of its pack, offset, id; then its stored size in bytes."""
+"""The location of a durable chunk (pack number, offset, id) and its stored size in bytes."""
 BEFORE_ALL: Final[Place] = (0, 0, b"", 0)
 
 
@@ -113,14 +115,17 @@ class Commit(msgspec.Struct, frozen=True):
     changes: Sequence[Change] = ()  # feed rows, ascending, ending at `after.seq`
     # Keys that entered (True) or left (False) conflict.
     conflicts: dict[bytes, bool] = msgspec.field(default_factory=dict)
-    # Answers to the requests that this commit carries out, by name, kept for clients that repeat a
-    # request; see `Store.answers`.
+    # Responses to the requests that this commit executes, by name. They are stored for clients
+    # that retry. See `Store.answers`.
     answers: dict[bytes, bytes] = msgspec.field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class StoreSizes:
-    """Approximate sizes for people and metrics; bytes, but ``chunks`` and ``conflicts`` count."""
+    """Approximate sizes for display and metrics.
+
+    ``chunks`` and ``conflicts`` are counts. The other fields are in bytes.
+    """
 
     chunks: int
     chunk_bytes: int
@@ -130,7 +135,7 @@ class StoreSizes:
 
 @dataclass(frozen=True, slots=True)
 class Compacted:
-    """What `Store.compact` did, or would do in a dry run."""
+    """The result of `Store.compact`, or the predicted result in a dry run."""
 
     packs: int = 0  # files that were rewritten or removed
     moved_bytes: int = 0  # bytes of chunks still in use that were copied to another pack
@@ -167,24 +172,25 @@ class Store(Protocol):
 
     @property
     def held_back(self) -> str | None:
-        """What is known of another copy of this store that uses the same place; None for none.
+        """A warning about another copy of this store that uses the same location, or None.
 
-        It says what to do: until then `objection` does not let anything go. Never waits.
+        The warning says what to do. Until that is done, `objection` blocks all removals. Never
+        blocks.
         """
 
     @property
     def epochs(self) -> list[tuple[int, int]]:
-        """Random numbers that name times of this store, in order, each with its first ``seq``.
+        """The epochs of this store in order, as random identifiers with their first ``seq``.
 
-        A new one begins whenever the store may have become an older copy of itself.
+        A new epoch begins whenever the store may have been replaced by an older copy of itself.
         """
 
     def begin_run(self) -> None:
-        """Begin to use the store, and a new epoch; the first call."""
+        """Start using the store and begin a new epoch. Must be the first call."""
 
     @property
     def room(self) -> Room:
-        """The disk space left for more files."""
+        """The free disk space available for new files."""
 
     @property
     def pins(self) -> "Pins":
@@ -194,19 +200,20 @@ class Store(Protocol):
         """Return the current head, as far as this process knows."""
 
     def learn(self) -> bool:
-        """Learn the newest head, and return whether it is another one."""
+        """Load the newest head, and return whether it has changed."""
 
     def turn(self) -> AbstractContextManager[None]:
-        """Learn the newest head, and let no other process commit until the block ends.
+        """Acquire the write lock and load the newest head.
 
-        Only one thread at a time may take it. The first `commit` or `sweep` ends the turn.
+        No other process can commit until the block ends. Only one thread at a time may take the
+        lock. The first `commit` or `sweep` releases it.
         """
 
     @property
     def own_incarnation(self) -> int | None:
-        """The incarnation of the head if it began after this store was opened; else None.
+        """The head's incarnation if it began after this store was opened, otherwise None.
 
-        Then the store may be an older copy of itself, whose next dots were given out already.
+        If None, the store may be an older copy of itself, whose next dots were already issued.
         """
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
@@ -224,33 +231,34 @@ class Store(Protocol):
         """Return those chunks that the store does not hold."""
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
-        """Have garbage collection spare chunks for a while; return those that are not held.
+        """Protect chunks from garbage collection temporarily, and return the missing ones.
 
-        Whoever relies on them calls this: for a client that need not send them, or for a commit.
-        With a shared store, a commit makes only those chunks durable that its operations touched
-        or put.
+        Call this before depending on chunks, either to let a client skip uploading them or for a
+        commit. With a shared store, a commit makes only those chunks durable that its operations
+        touched or put.
         """
 
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
-        """Do what `touch` does; the held chunks, and that they were touched, become durable."""
+        """Like `touch`, but also make the stored chunks and their touch times durable."""
 
     def let_go(self, ids: Collection[bytes]) -> None:
-        """Let garbage collection remove these chunks at once if no file uses them.
+        """Allow garbage collection to remove these chunks immediately if no file uses them.
 
-        A pull calls this for a file that it fetched in part and has no disk space for.
+        A pull calls this for a partly downloaded file that does not fit on the disk.
         """
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
         """Return the plain size in bytes of each of these chunks that is held, as it was put."""
 
     def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
-        """Return where held chunks lie in files, without those that do not.
+        """Return the file ranges of stored chunks, omitting chunks that are not in files.
 
-        Nothing is checked. The files may be cut, but never have other bytes there.
+        Nothing is verified. A file may be truncated, but never has different bytes in a returned
+        range.
         """
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """Return held chunks in the order asked, without the missing ones. Bytes are unchecked.
+        """Return unverified chunks in the requested order, omitting missing ones.
 
         Quarantines chunks that are in the index but cannot be read.
         """
@@ -259,10 +267,10 @@ class Store(Protocol):
         """Return the same as `chunks`, but quarantine nothing."""
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """Remove damaged chunks from the index, so that intact ones can be put in their place.
+        """Remove damaged chunks from the index, so that intact copies can replace them.
 
-        What is intact stays: somebody may have sent it since it was missed. Each of the others
-        gets an empty local record, named by its id in hex, as one of `LOST`; durable on return.
+        Intact chunks remain, because they may have been uploaded since they were found missing.
+        Each other chunk gets an empty `LOST` record, named by its id in hex. Durable on return.
         """
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
@@ -281,9 +289,10 @@ class Store(Protocol):
         """Return those tree nodes that the store does not hold."""
 
     def keep_until(self, seq: int | None) -> None:
-        """Make `commit` keep dropped nodes that were born at or before ``seq``; durable on return.
+        """Make `commit` retain dropped nodes born at or before ``seq``. Durable on return.
 
-        With None, as in a new store, none is kept; what was may stay until `sweep` removes it.
+        With None, as in a new store, no nodes are retained. Nodes retained earlier may remain
+        until `sweep` removes them.
         """
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:
@@ -293,12 +302,12 @@ class Store(Protocol):
         """Return the index rows of durable chunks, by ascending id, greater than ``after``."""
 
     def places(self, after: Place, limit: int) -> list[Place]:
-        """Return durable chunks as they lie, after ``after``. A page may read all rows."""
+        """Return durable chunks in storage order, after ``after``. A page may scan all rows."""
 
     def objection(self) -> str | None:
-        """Return why nothing may be removed here now; None if garbage may go.
+        """Return the reason why nothing may be removed now, or None if garbage may be removed.
 
-        The place of the chunks may be used by a copy of this store, or not be there.
+        The chunk location may be in use by a copy of this store, or may be missing.
         """
 
     def sweep(
@@ -318,21 +327,21 @@ class Store(Protocol):
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
     ) -> Compacted:
-        """Give back the disk space of removed chunks; a crash leaves only garbage.
+        """Reclaim the disk space of removed chunks. A crash leaves only garbage.
 
-        A pack is rewritten if at least the part ``garbage`` (0 to 1) of it is garbage. With 0, no
-        file of this machine has a trace of anything removed afterwards. ``goes_on`` is called
-        every few MiB; when it returns False, this stops early. ``backup_days`` is how old a backup
-        of the database may be that has to find its chunks in a bucket; a data folder has both in
-        one place, so none does.
+        A pack is rewritten if at least the fraction ``garbage`` (0 to 1) of it is garbage. With 0,
+        no file on this machine retains any removed data afterward. ``goes_on`` is called every few
+        MiB, and compaction stops early when it returns False. ``backup_days`` is the maximum age
+        of a database backup whose chunks must remain in a bucket. It does not apply to a data
+        folder, which holds both database and chunks.
         """
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
-        """Read quarantined chunks again where they lay, and hold those that are intact.
+        """Reread quarantined chunks at their old locations, and restore the intact ones.
 
-        A disk, its cable or a mount may fail for a while only.
+        A disk, cable or mount may have failed only temporarily.
 
-        Returns those of ``ids`` that are held again, each checked; durable on return.
+        Returns the members of ``ids`` that were verified and restored. Durable on return.
         """
 
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
@@ -372,9 +381,10 @@ class Store(Protocol):
         """Return keys in conflict, ascending, greater than ``after``."""
 
     def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
-        """Return the answers that commits kept under these names.
+        """Return the responses that commits stored under these names.
 
-        One is gone when more than `MAX_ANSWERS` bytes were kept since.
+        A response is evicted once more than `MAX_ANSWERS` bytes of newer responses have been
+        stored.
         """
 
     def note(self, space: str, name: str) -> bytes | None:
@@ -466,7 +476,7 @@ def dropped_at(commit: Commit) -> int:
 
 
 def begin_epoch(store: NoteStore, seq: int) -> list[tuple[int, int]]:
-    """Record a new epoch behind ``seq``; return all, in order, each with its first ``seq``."""
+    """Record a new epoch after ``seq``. Return all epochs in order, with their first seq."""
     epochs = [*known_epochs(store)[-MAX_EPOCHS:], (new_epoch(), seq + 1)]
     EPOCHS.write(store, epochs)
     return epochs

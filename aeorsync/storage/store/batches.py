@@ -1,4 +1,4 @@
-"""Groups what is read or written together."""
+"""Groups items into batches for reading or writing."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar

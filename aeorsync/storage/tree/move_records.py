@@ -1,15 +1,15 @@
-"""Reads the records that say where a file or directory was moved to, and where it came from.
+"""Reads the records of where a file or directory was moved to and from.
 
     /.aeordb-system/forks/settled/<old path>/moved.to      a symlink to the new path
     /.aeordb-system/forks/settled/<new path>/moved.from    a symlink to the old path
 
-Both are only ever tombstones, so they replicate and expire like any deletion, and older nodes keep
-them without reading them. ``created`` holds the identity at the old path, and ``mtime`` the one at
-the new path (`storage.changes.identity`).
+Both records are always tombstones, so they replicate and expire like any deletion, and older nodes
+retain them without reading them. ``created`` holds the identity at the old path, and ``mtime``
+holds the identity at the new path (`storage.changes.identity`).
 
-A path has only the records of its last moves. What was moved along with its directory has none of
-its own. A record may be stale, so each is checked against the entries that it describes.
-It passes the filter of a peer only if both of its paths do (`cluster.feed`).
+A path has records only for its latest moves. An entry that moved with its directory has no record
+of its own. A record may be stale, so each is checked against the entries that it describes. A
+record passes a peer's filter only if both of its paths do (`cluster.feed`).
 """
 
 from collections.abc import Iterator
@@ -27,9 +27,9 @@ TO: Final = b"moved.to"
 FROM: Final = b"moved.from"
 NS_PER_MS: Final = 1_000_000
 _MAX_MOVES: Final = 32
-"""How many moves of one file are followed."""
+"""Maximum number of moves of one file to follow."""
 _MAX_LEVELS: Final = 32
-"""How far above a path a moved directory is looked for; it bounds the cost of deep paths."""
+"""Maximum number of ancestors checked for a moved directory. Bounds the cost of deep paths."""
 _DIRECTORY_MS: Final = 3_600_000
 """How long a synced folder may take to send all of a renamed directory."""
 
@@ -42,7 +42,7 @@ class Entries(Protocol):
 
 
 class Move(msgspec.Struct, frozen=True, gc=False):
-    """One file, symlink or directory that got another path."""
+    """The move of one file, symlink or directory."""
 
     source: TreePath
     target: TreePath
@@ -102,7 +102,7 @@ def moved_to(entries: Entries, path: TreePath) -> Move | None:
 
 
 def later_paths(entries: Entries, path: TreePath) -> Iterator[TreePath]:
-    """Yield the paths that what has left a path had afterwards, in order."""
+    """Yield, in order, the later paths of the entry that was moved away from a path."""
     for _ in range(_MAX_MOVES):
         move = moved_to(entries, path)
         if move is None:
@@ -114,9 +114,9 @@ def later_paths(entries: Entries, path: TreePath) -> Iterator[TreePath]:
 def moved_from(
     entries: Entries, path: TreePath, created: int, before: int | None = None
 ) -> Move | None:
-    """Return the move that brought what has this identity to a path; None if it was made there.
+    """Return the move that brought an identity to a path, or None if it was created there.
 
-    With ``before``, only moves with a lower stamp count.
+    If ``before`` is given, only moves with a lower stamp count.
     """
     for record, other, is_own in _records(entries, path, FROM):
         is_it = record.mtime // NS_PER_MS == created if is_own else created <= record.updated
@@ -128,7 +128,7 @@ def moved_from(
 
 
 def earlier_moves(entries: Entries, path: TreePath, created: int) -> Iterator[Move]:
-    """Yield the moves that brought what has this identity to a path, the latest first."""
+    """Yield the moves that brought an identity to a path, newest first."""
     before = None
     for _ in range(_MAX_MOVES):
         move = moved_from(entries, path, created, before)
@@ -141,9 +141,10 @@ def earlier_moves(entries: Entries, path: TreePath, created: int) -> Iterator[Mo
 def _records(
     entries: Entries, path: TreePath, name: bytes
 ) -> list[tuple[Version, TreePath, bool]]:
-    """Return the records of a path and of the directories above it, the latest first.
+    """Return the move records of a path and its ancestors, newest first.
 
-    Each comes with the other path that it gives for ``path``, and whether it is the path's own.
+    Each item also holds the other path that the record implies for ``path``, and whether the
+    record belongs to ``path`` itself.
     """
     found, one = [], path
     for _ in range(_MAX_LEVELS):

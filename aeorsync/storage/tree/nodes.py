@@ -12,11 +12,11 @@ from aeorsync.storage.tree.views import NodeCache, checked
 
 @dataclass(frozen=True, slots=True)
 class NodeBodies:
-    """The answer to a request for tree nodes."""
+    """The response to a request for tree nodes."""
 
     found: dict[bytes, bytes]  # bytes by id, checked
     missing: list[bytes]  # ids of nodes that are missing or damaged here
-    rest: list[bytes]  # ids of nodes left out because the answer was full
+    rest: list[bytes]  # ids of nodes omitted because of the size limit
 
 
 class Trees:
@@ -27,9 +27,9 @@ class Trees:
         self._cache = cache
 
     def bodies(self, names: Sequence[bytes], most: int) -> NodeBodies:
-        """Return tree nodes of any tree, in the order asked.
+        """Return nodes of any tree, in the requested order.
 
-        After ``most`` bytes the rest is left out; the first node always fits.
+        Nodes beyond ``most`` bytes are omitted. The first node is always included.
         """
         found: dict[bytes, bytes] = {}
         missing: list[bytes] = []

@@ -1,8 +1,8 @@
-"""Knows the private folders in a tree, so that a node changes nothing in them by itself.
+"""Identifies the private folders in a tree, so that a node never modifies them on its own.
 
-Their clients take whatever is written there without the key for a forgery, also an old state that
-is put back. A private folder is there as long as its store has ``kdf.json``; its *root* is the
-path of its sign (`core.private.layout`).
+Clients of a private folder treat anything written without the key as a forgery, including a
+restored old state. A private folder exists as long as its store has ``kdf.json``. Its *root* is
+the path of its marker file (`core.private.layout`).
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,12 +17,12 @@ from aeorsync.storage.tree.views import View
 
 
 def private_root(view: View, path: TreePath) -> TreePath | None:
-    """Return the root of the private folder whose sign or store a path is, or lies below."""
+    """Return the root of the private folder whose marker file or store is or contains a path."""
     return _roots(view, [path]).get(path)
 
 
 def is_in_store(view: View, path: TreePath) -> bool:
-    """Whether a path is the store of a private folder, or in one; most need no lookup."""
+    """Whether a path is or is inside a private folder's store. Most paths need no lookup."""
     return SUFFIX in path and private_root(view, path) not in {None, path}
 
 
@@ -49,10 +49,10 @@ def refuse_restore(view: View, path: TreePath) -> None:
 
 
 def spared(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[TreePath], list[TreePath]]:
-    """Return the paths that a restore has to leave out, and the private folders that ask for it.
+    """Return the paths that a restore must skip, and the private folders responsible.
 
-    ``changes`` has the paths that it would change, and whether each would be a folder then: those
-    above a private folder have to stay folders.
+    ``changes`` maps each path that the restore would change to whether it would then be a folder.
+    The ancestors of a private folder must remain folders.
     """
     inside = _roots(view, changes)
     roots = sorted(set(inside.values()))
@@ -68,7 +68,7 @@ def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
 
 
 def private_root_at(view: View, path: TreePath) -> TreePath | None:
-    """Return the root of the private folder that has its sign or its store at this very path."""
+    """Return the root of the private folder whose marker file or store is exactly this path."""
     for root in {path, path if name(path) == SUFFIX else TreePath(path.removesuffix(SUFFIX))}:
         if name(root) and view.live_data(to_key(TreePath(f"{root}{SUFFIX}/{KDF}"))) is not None:
             return root

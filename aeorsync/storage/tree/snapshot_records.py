@@ -1,16 +1,21 @@
 """Reads the records of snapshots and forks.
 
-Each record is a JSON file in the system namespace, so it replicates by the same code as all files,
-and so does its deletion:
+Each record is a JSON file in the system namespace, so the record and its deletion replicate like
+any other file:
 
-    /.aeordb-system/snapshots/<id>.json      a tree of the past
-    /.aeordb-system/forks/<id>.json          a fork, and the tree it began with
+    /.aeordb-system/snapshots/<id>.json      a snapshot
+    /.aeordb-system/forks/<id>.json          a fork and its base tree
     /.aeordb-system/forks/<id>/...           the changes made in the fork
-    /.aeordb-system/forks/given-up/...       versions given up (`storage.commit.given_up`)
-    /.aeordb-system/forks/settled/...        conflicts that were settled (the same)
-    /.aeordb-system/forks/replaced/...       versions that were replaced (`storage.commit.past`)
+    /.aeordb-system/forks/given-up/...       discarded versions (`storage.commit.given_up`)
+    /.aeordb-system/forks/settled/...        resolved conflicts (`storage.commit.given_up`)
+    /.aeordb-system/forks/replaced/...       replaced versions (`storage.commit.past`)
 
-Ids are random, so two nodes that use the same name at once make two records, and both are kept.
+Past versions are not forks, but are stored under ``forks/`` because peer filters exclude anything
+there along with the path that it belongs to, even on nodes that predate version history, whereas
+the rest of the system namespace is sent to every peer.
+
+Ids are random, so two nodes that use the same name concurrently create two records, and both are
+kept.
 """
 
 from collections.abc import Callable, Iterator
@@ -29,20 +34,20 @@ from aeorsync.storage.tree.views import View
 SNAPSHOTS = join(SYSTEM, "snapshots")
 FORKS = join(SYSTEM, "forks")
 MAX_RECORD = 64 * 1024
-"""Bytes of JSON; a longer file is not a record."""
+"""Maximum size of a record in bytes. A larger file is not a record."""
 _FOLDERS = tuple(to_key(folder) + b"\0" for folder in (SNAPSHOTS, FORKS))
 _FORKS = to_key(FORKS) + b"\0"
 GIVEN_UP = to_key(join(FORKS, "given-up")) + b"\0"
-"""Prefix of the keys of given-up versions; no fork has this id."""
+"""Key prefix of discarded versions. No fork has this id."""
 SETTLED = to_key(join(FORKS, "settled")) + b"\0"
-"""Prefix of the keys that tell how settled conflicts were; no fork has this id."""
+"""Key prefix of the records of resolved conflicts. No fork has this id."""
 REPLACED_PATH = join(FORKS, "replaced")
 REPLACED = to_key(REPLACED_PATH) + b"\0"
 """Prefix of the keys of replaced versions; no fork has this id."""
 OF_PATHS = GIVEN_UP, SETTLED, REPLACED
-"""Prefixes of what is kept of the past of paths; the path follows, and then a name."""
+"""Key prefixes of history records. Each is followed by the path and then a name."""
 PURGES = join(SYSTEM, "purges")
-"""Folder of the records of what was purged (`storage.records.purges`)."""
+"""Folder of the purge records (`storage.records.purges`)."""
 DAV_READS = join(SYSTEM, "webdav-reads")
 """Folder of the records of what WebDAV clients have read (`storage.records.dav_reads`)."""
 _PURGES = to_key(PURGES) + b"\0"
@@ -119,10 +124,7 @@ def is_record_key(key: bytes) -> bool:
 
 
 def path_in_fork(key: bytes) -> TreePath | None:
-    """Return the path, as clients know it, of a change in a fork or of what is kept of the past.
-
-    None for any other key.
-    """
+    """Return the client-visible path of a fork change or history record, or None."""
     if not key.startswith(_FORKS):
         return None
     own = key_of_path(key) if key.startswith(OF_PATHS) else key[len(_FORKS) :].partition(b"\0")[2]
@@ -136,7 +138,7 @@ def path_in_purge(key: bytes) -> TreePath | None:
 
 
 def key_of_path(key: bytes) -> bytes:
-    """Return the key of the path whose past a key keeps; any other key is its own."""
+    """Return the key of the path that a history record belongs to, or any other key as is."""
     for prefix in OF_PATHS:
         if key.startswith(prefix):
             return key[len(prefix) :].rpartition(b"\0")[0]

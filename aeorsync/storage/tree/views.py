@@ -37,16 +37,16 @@ HOLD_S: Final = 30.0
 TOLD_PLACES: Final = 4096
 TOLD_HOLD_S: Final = 300.0
 TOLD_BEHIND: Final = 100_000
-"""Changes after which such a tree is given up earlier, since it keeps the nodes they replaced."""
+"""Number of changes after which a live query's tree is released early, since it pins old nodes."""
 _MOST_AHEAD: Final = 64
 
 
 class NodeCache:
-    """Caches decoded tree nodes by id. Nodes never change, so no cached node is ever stale.
+    """Caches decoded tree nodes by id. Nodes are immutable, so the cache is never stale.
 
-    The cache has two halves. Every node read goes into the new one. `rest`, or a new half that
-    has reached half of the limit, drops the old half and makes the new one old. So nodes that
-    were not read for a while go.
+    The cache has two generations, and every node that is read goes into the new one. When `rest`
+    is called or the new generation reaches half of the limit, the old generation is dropped and
+    the new one takes its place. This evicts nodes that have not been read recently.
     """
 
     def __init__(self, store: Store, most: int = CACHED_BYTES) -> None:
@@ -59,8 +59,8 @@ class NodeCache:
     def read(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
         """Return a node by id.
 
-        ``following`` returns the ids of those that the caller reads next. Raises `CorruptError` if
-        it is missing, or its bytes do not match its id.
+        ``following`` returns the ids of the nodes that the caller will read next. Raises
+        `CorruptError` if the node is missing or its bytes do not match its id.
         """
         known = self._new.nodes.get(name)
         if known is not None:
@@ -91,7 +91,7 @@ class NodeCache:
         return View(pins.take(self._store.head), self, pins.release)
 
     def reader(self, *, once: bool = False) -> Reader:
-        """Return what reads the nodes of one scan; with ``once``, it does not cache them."""
+        """Return a node reader for one scan. With ``once``, the nodes are not cached."""
         read = self.read_once if once else self.read
         return ReadAhead(read) if self._store.is_shared else read
 
@@ -124,7 +124,7 @@ class NodeCache:
                 self._new, self._old = _Held(), self._new
 
     def _hold(self, name: bytes, node: Node, size: int) -> None:
-        """Keep a node; the caller has the lock."""
+        """Cache a node. The caller holds the lock."""
         if self._new.size + size > self._most // 2:
             self._new, self._old = _Held(), self._new
         if name in self._old.nodes:
@@ -146,7 +146,7 @@ def _size(node: Node, body: bytes) -> int:
 
 
 class _Held:
-    """One half of the cache: nodes, and the approximate bytes they take."""
+    """One generation of the cache: its nodes and their approximate size in bytes."""
 
     def __init__(self) -> None:
         self.nodes: dict[bytes, tuple[Node, int]] = {}
@@ -172,7 +172,7 @@ class Child(msgspec.Struct, frozen=True):
 
     @property
     def is_conflict(self) -> bool:
-        """Whether the entry has other versions, which a person has to decide about."""
+        """Whether the entry has conflicting versions that a user must resolve."""
         return self.sight is not None and bool(self.sight.losers)
 
     @property
@@ -182,7 +182,7 @@ class Child(msgspec.Struct, frozen=True):
 
 
 class View:
-    """The state at one head. Safe from any thread; close it soon, since it keeps old nodes."""
+    """The state at one head. Thread-safe. Close it promptly, because it pins old nodes."""
 
     def __init__(self, head: Head, cache: NodeCache, release: Callable[[int], None]) -> None:
         self.head = head
@@ -201,7 +201,7 @@ class View:
         self._release(self.head.seq)
 
     def at(self, root: bytes, graves: bytes = EMPTY) -> "View":
-        """Return a view of other trees, of the past. Close it instead of this one, not both."""
+        """Return a view of historical trees. Close either that view or this one, not both."""
         head = msgspec.structs.replace(self.head, root=root, graves=graves)
         return View(head, self.cache, self._release)
 
@@ -327,14 +327,14 @@ def below(key: bytes) -> tuple[bytes, bytes | None]:
 
 
 def is_within(first: bytes | None, folder: bytes) -> bool:
-    """Whether the first key from that of a folder on is its own, or that of something inside."""
+    """Whether ``first``, the first key at or after a folder, is that folder or is inside it."""
     return first is not None and (
         first == folder or not folder or first.startswith(folder + b"\0")
     )
 
 
 def _ranges(folder: TreePath, after: bytes, *, system: bool) -> list[tuple[bytes, bytes | None]]:
-    """Return the key ranges inside a folder, past a key; the system's only if ``system``."""
+    """Return the key ranges in a folder after a key, with system keys only if ``system``."""
     start, stop = below(to_key(folder))
     if after:
         start = max(start, after + b"\0")
@@ -351,18 +351,19 @@ def is_system_key(key: bytes) -> bool:
 
 
 class PinnedViews:
-    """Views that somebody goes on reading. Safe from any thread.
+    """Views that are held open across requests. Thread-safe.
 
-    A commit removes the tree nodes that the new head does not use. These readers need them longer:
+    A commit removes the tree nodes that the new head does not use. Two kinds of readers need them
+    longer:
 
-    - A peer that compares its trees with ours asks for our nodes level by level, in many requests.
-      So this node keeps the trees whose roots it has sent: at most `PLACES`, each for `HOLD_S`
-      seconds.
-    - A live query tells what changed since the tree that its client has, also after the client was
-      cut off. The node keeps these trees as the `TOLD_…` say.
+    - A peer that compares trees requests nodes level by level, in many requests. This node
+      therefore retains the trees whose roots it has sent: at most `PLACES` trees, each for
+      `HOLD_S` seconds.
+    - A live query reports the changes since the tree that its client has, even after a
+      disconnection. The `LIVE_QUERY_…` constants limit these trees.
 
-    At most ``places`` are kept, each for ``hold_s`` seconds (`HOLD_S` if None), or until it is
-    ``most_behind`` changes old.
+    At most ``places`` views are retained, each for ``hold_s`` seconds (`HOLD_S` if None) or until
+    it is ``most_behind`` changes old.
     """
 
     def __init__(
@@ -377,7 +378,7 @@ class PinnedViews:
         self._hold_s = HOLD_S if hold_s is None else hold_s
         self._most_behind = most_behind
         self._lock = threading.Lock()
-        self._views: dict[int, tuple[float, View]] = {}  # by seq, in the order in which they end
+        self._views: dict[int, tuple[float, View]] = {}  # by seq, in order of expiry
 
     def put(self, view: View) -> None:
         """Keep a view open, then close it; replaces one of the same head."""
@@ -390,7 +391,7 @@ class PinnedViews:
         self.tidy()
 
     def touch(self, head: Head) -> bool:
-        """Keep the view of a head as long as if it had just come; False if it is closed."""
+        """Reset the expiry time of a head's view. Return False if the view is closed."""
         with self._lock:
             _, view = self._views.get(head.seq, (0, None))
             if view is None or view.head.root != head.root:
@@ -400,13 +401,13 @@ class PinnedViews:
             return True
 
     def find(self, is_it: Callable[[bytes], bool]) -> Head | None:
-        """Return the head of the view whose live root is the one looked for; None if none is."""
+        """Return the head of the view whose live root matches a predicate, or None."""
         with self._lock:
             heads = [view.head for _, view in self._views.values()]
         return next((head for head in heads if is_it(head.root)), None)
 
     def tidy(self, before: int = 0) -> None:
-        """Close the views whose time is over, and those of heads before a ``seq``."""
+        """Close expired views, and the views of heads with a seq below ``before``."""
         now = self._monotonic()
         with self._lock:
             before = max(before, max(self._views, default=0) - self._most_behind)
@@ -422,9 +423,9 @@ class PinnedViews:
 
 
 class ReadAhead:
-    """A `Reader` for one scan, which has a slow store send the following nodes along.
+    """A `Reader` for one scan that prefetches the following nodes from a slow store.
 
-    Most scans end soon, so it asks for as many as this one has read before.
+    Most scans are short, so it prefetches only as many nodes as the scan has already read.
     """
 
     def __init__(self, read: Callable[[bytes, Callable[[], Sequence[bytes]]], Node]) -> None:
