@@ -169,7 +169,8 @@ def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> No
     seen = entry.context if entry is not None else ()
     if any(not covers(seen, dot) and batch.known.get(dot[0], 0) < dot[1] for dot in change.base):
         raise StaleError(
-            f"{change.path} is not here yet as its base has it; nothing was changed, try again"
+            f"{change.path} is not here yet in the version given as its base; nothing was "
+            "changed, try again"
         )
 
 

@@ -66,7 +66,7 @@ def give_up(draft: Draft, path: TreePath, version_id: str) -> Version:
     if entry is None or visible is None or not visible.losers:
         raise no_conflict(path)
     if visible.winner.id == version_id:
-        raise ConflictError(f"{version_id} is what readers of {path} see; pick another instead")
+        raise ConflictError(f"{version_id} is the winning version of {path}; pick another instead")
     given_up = next((loser for loser in visible.losers if loser.id == version_id), None)
     if given_up is None:
         raise NotFoundError(f"{path} has no version {version_id} to give up")
@@ -130,7 +130,7 @@ def keep_both(
     else:
         chosen = choose(path, entry, pick or "winner")
         if has_content and chosen.kind != Kind.DIRECTORY:
-            raise ConflictError(f"{path} is a folder, too, and only that can stay")
+            raise ConflictError(f"{path} is also a folder, and only the folder can keep this name")
     others = [one for one in stood if chosen is None or not is_same_state(one, chosen)]
     saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
     copies = list(_save_copies(draft, path, saved, name, access))
@@ -189,7 +189,7 @@ def _beside(path: TreePath, name: str) -> TreePath:
     """
     target = paths.parse(paths.join(parent(path), name))
     if paths.name(target) != name:
-        raise BadRequestError(f"{name!r:.100} is no name of a file beside {path}")
+        raise BadRequestError(f"{name!r:.100} is not a valid name for a file beside {path}")
     if paths.fold(name) == paths.fold(paths.name(path)):
         raise ConflictError(f"{path} itself has this name; nothing was changed")
     return target

@@ -448,4 +448,4 @@ def _call(callback: Callable[[T], None], event: T) -> None:
     try:
         callback(event)
     except Exception as error:  # noqa: BLE001 - the commit is durable; call the others
-        _log.error("a commit was not heard everywhere", reason=str(error))
+        _log.error("a commit listener failed", reason=str(error))
