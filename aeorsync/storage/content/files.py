@@ -265,10 +265,10 @@ class FileReader:
             return whole.digest() == content.hash
 
     def _batches(
-        self, content: Content, start: int, end: int, most: int
+        self, content: Content, start: int, end: int, batch_bytes: int
     ) -> Iterator[list[tuple[int, bytes, int]]]:
-        """Return the references to a range of a file, in batches of about ``most`` bytes."""
-        return by_size(data_references(content, self.piece, start, end), itemgetter(2), most)
+        """Return the references to a range of a file, in batches of about ``batch_bytes`` bytes."""
+        return by_size(data_references(content, self.piece, start, end), itemgetter(2), batch_bytes)
 
     def _unpack(self, chunk: StoredChunk) -> bytes | memoryview:
         try:
