@@ -63,7 +63,7 @@ def spared(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[TreePath],
 def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
     root_at = cache(partial(private_root_at, view))
     return {
-        path: root for path in paths for way in (path, *ancestors(path)) if (root := root_at(way))
+        path: root for path in paths for candidate in (path, *ancestors(path)) if (root := root_at(candidate))
     }
 
 
