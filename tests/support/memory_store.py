@@ -185,7 +185,7 @@ class MemoryStore:
         with self._lock:
             if commit.before != self._head:
                 raise StaleError("the head moved since this commit was prepared")
-            removed = self.pins.ripe(commit)
+            removed = self.pins.removable_nodes(commit)
             for name in removed:
                 if self._births.get(name, 0) > self._kept:
                     self._drop_node(name)

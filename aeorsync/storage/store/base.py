@@ -441,7 +441,7 @@ class Pins:
         with self._lock:
             return min(self._readers, default=None)
 
-    def ripe(self, commit: Commit) -> list[bytes]:
+    def removable_nodes(self, commit: Commit) -> list[bytes]:
         """Return the nodes that a commit may remove: dropped earlier, and needed by no reader."""
         with self._lock:
             for name in commit.nodes:

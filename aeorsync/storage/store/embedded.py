@@ -334,7 +334,7 @@ class EmbeddedStore(Records):
             if commit.before != self._head:
                 raise StaleError("the head moved since this commit was prepared")
             rows = self._pending.sync()
-            removed = self.pins.ripe(commit)
+            removed = self.pins.removable_nodes(commit)
             with self._indexing(rows) as db:
                 if removed:  # first, so that the new nodes take their pages
                     db.executemany(
