@@ -28,7 +28,7 @@ from aeorsync.storage.store.proven_time import ProvenTime
 
 _READ_BATCH = 1 << 20
 """Uncompressed bytes per read for a client, which waits for the first batch."""
-_PROVE_BATCH = 4 << 20
+_HASH_BATCH = 4 << 20
 """Uncompressed bytes per read when computing a hash."""
 _AHEAD = 256 << 20
 """Uncompressed bytes that a reader reports as needed next when a chunk is missing."""
@@ -254,7 +254,7 @@ class FileReader:
         """
         with HasherAhead() as whole:
             try:
-                for batch in self._batches(content, 0, content.size, _PROVE_BATCH):
+                for batch in self._batches(content, 0, content.size, _HASH_BATCH):
                     names = list(dict.fromkeys(name for _, name, _ in batch))
                     plain = {chunk.id: unchecked(chunk) for chunk in self._store.chunks(names)}
                     if any(len(plain.get(name, b"")) != size for _, name, size in batch):
