@@ -36,7 +36,7 @@ _LONG = 1 << 20
 """Files larger than this are flushed to a shared store before they are committed."""
 _SHORT = 64 << 10
 """Files up to this size are sent to a shared store without checking if it has them."""
-_TOGETHER = 64
+_CHUNKS_PER_READ = 64
 """Chunks read at a time by `FileReader.hashes`."""
 KEEP_MS: Final = 7 * 24 * 3_600_000
 
@@ -235,13 +235,13 @@ class FileReader:
     def hashes(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """Return the content hash of each chunk, as a file of its own, by the chunk's id.
 
-        Missing and damaged chunks are left out. Reading `_TOGETHER` chunks at once takes a third
+        Missing and damaged chunks are left out. Reading `_CHUNKS_PER_READ` chunks at once takes a third
         of the time of reading them one by one.
         """
         ordered = sorted(names)
         found = {}
-        for at in range(0, len(ordered), _TOGETHER):
-            for chunk in self._store.chunks(ordered[at : at + _TOGETHER]):
+        for at in range(0, len(ordered), _CHUNKS_PER_READ):
+            for chunk in self._store.chunks(ordered[at : at + _CHUNKS_PER_READ]):
                 with suppress(CorruptError):
                     found[chunk.id] = content_hash(unpack(chunk))
         return found
