@@ -32,7 +32,7 @@ _HASH_BATCH = 4 << 20
 """Uncompressed bytes per read when computing a hash."""
 _AHEAD = 256 << 20
 """Uncompressed bytes that a reader reports as needed next when a chunk is missing."""
-_LONG = 1 << 20
+_LARGE_FILE = 1 << 20
 """Files larger than this are flushed to a shared store before they are committed."""
 _SHORT = 64 << 10
 """Files up to this size are sent to a shared store without checking if it has them."""
@@ -95,7 +95,7 @@ class Upload:
             self._add_chunk(rest)
         depth, refs = self._references.finish()
         self._store_waiting()
-        if self._store.is_shared and self.size > _LONG:
+        if self._store.is_shared and self.size > _LARGE_FILE:
             # Flush now so that only this client waits for the bucket, not all writers at the
             # commit.
             self._store.flush()
