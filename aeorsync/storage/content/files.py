@@ -34,7 +34,7 @@ _AHEAD = 256 << 20
 """Uncompressed bytes that a reader reports as needed next when a chunk is missing."""
 _LARGE_FILE = 1 << 20
 """Files larger than this are flushed to a shared store before they are committed."""
-_SHORT = 64 << 10
+_SMALL_FILE = 64 << 10
 """Files up to this size are sent to a shared store without checking if it has them."""
 _CHUNKS_PER_READ = 64
 """Chunks read at a time by `FileReader.hashes`."""
@@ -113,7 +113,7 @@ class Upload:
 
     def _store_waiting(self) -> None:
         waiting, self._waiting = self._waiting, []
-        if self._store.is_shared and self.size <= _SHORT:
+        if self._store.is_shared and self.size <= _SMALL_FILE:
             # Sending a small file is faster than first checking whether it is stored.
             self._store.put_chunks([pack(chunk.id, chunk.data) for chunk in waiting])
         else:
