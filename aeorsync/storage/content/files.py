@@ -154,7 +154,7 @@ class ChunkSource(Protocol):
         """Record that these chunks are damaged or lost."""
 
 
-class Peeking:
+class PeekingSource:
     """Reads from a store without quarantining damaged chunks; a `ChunkSource`."""
 
     def __init__(self, store: Store) -> None:

@@ -16,7 +16,7 @@ from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.runtime.redact import format_tree_key
-from aeorsync.storage.content.files import FileReader, LostChunkError, Peeking
+from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import BEFORE_ALL
 
@@ -126,7 +126,7 @@ def _look_at_files(
 
 def _needed(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
     """Return the chunks that have to be here for the files at a key."""
-    reader, needed = FileReader(Peeking(repository.store)), set[bytes]()
+    reader, needed = FileReader(PeekingSource(repository.store)), set[bytes]()
     for version in decode_entry(data).versions:
         if version.deleted or version.kind != Kind.FILE:
             continue

@@ -42,7 +42,7 @@ from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.commit.tree_retention import COMPLETE, LOST
-from aeorsync.storage.content.files import FileReader, Peeking
+from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.maintenance.marking import stored_node
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import KeptTree, kept_trees
@@ -129,7 +129,7 @@ class _Run:
         self._store: Store = repository.store
         self._view = view
         self._progress = progress
-        self._reader = FileReader(Peeking(self._store))
+        self._reader = FileReader(PeekingSource(self._store))
         self._cache = NodeCache(self._store)
         self._damaged: set[bytes] = set()
         self._failed: list[_Failed] = []
