@@ -45,7 +45,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import Tombstone
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.records.followed import delete_record
-from aeorsync.storage.tree.private_folders import spared
+from aeorsync.storage.tree.private_folders import paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View, below
 
@@ -227,7 +227,7 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
         if entry is not None and (seen := _to_fork_entry(entry)) is not None:
             entries[from_key(key[len(folder) + 1 :])] = seen
     kinds = {path: visible_versions(entry).winner.kind for path, entry in entries.items()}
-    left, private = spared(draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds})
+    left, private = paths_to_skip(draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds})
     changed = [
         path
         for path, entry in entries.items()

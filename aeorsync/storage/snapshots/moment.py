@@ -42,7 +42,7 @@ from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_base
 from aeorsync.storage.snapshots.timeline import Timeline, timelines
-from aeorsync.storage.tree.private_folders import refuse_restore, spared
+from aeorsync.storage.tree.private_folders import refuse_restore, paths_to_skip
 from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 
@@ -285,7 +285,7 @@ def without_private(
     view: View, found: Sequence[PathDifference]
 ) -> tuple[list[PathDifference], list[TreePath]]:
     """Return the differences that a restore may revert, and the skipped private folders."""
-    left, private = spared(
+    left, private = paths_to_skip(
         view, {one.path: one.was is not None and one.was.kind == Kind.DIRECTORY for one in found}
     )
     return [one for one in found if one.path not in left], private

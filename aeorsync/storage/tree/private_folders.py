@@ -48,7 +48,7 @@ def refuse_restore(view: View, path: TreePath) -> None:
         )
 
 
-def spared(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[TreePath], list[TreePath]]:
+def paths_to_skip(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[TreePath], list[TreePath]]:
     """Return the paths that a restore must skip, and the private folders responsible.
 
     ``changes`` maps each path that the restore would change to whether it would then be a folder.
