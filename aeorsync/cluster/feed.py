@@ -39,7 +39,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change, Head
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import (
-    OF_PATHS,
+    HISTORY_PREFIXES,
     is_record_key,
     path_in_fork,
     path_in_purge,
@@ -127,7 +127,7 @@ def is_wanted(wanted: Filter, key: bytes) -> bool:
         return wanted.passes(purged) or wanted.leads_through(purged)
     # The version history of a path matches if the path does.
     path = path_in_fork(key)
-    return path is None or (key.startswith(OF_PATHS) and wanted.passes(path))
+    return path is None or (key.startswith(HISTORY_PREFIXES) and wanted.passes(path))
 
 
 class FeedRange(msgspec.Struct, frozen=True):

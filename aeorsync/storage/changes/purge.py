@@ -38,7 +38,7 @@ from aeorsync.storage.commit import arrivals, confirmations
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.tree import move_records
-from aeorsync.storage.tree.snapshot_records import FORKS, OF_PATHS, REPLACED
+from aeorsync.storage.tree.snapshot_records import FORKS, HISTORY_PREFIXES, REPLACED
 from aeorsync.storage.tree.views import View, below
 
 Trace: TypeAlias = tuple[bytes, Entry]
@@ -60,7 +60,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     for key, entry in found:
         add_seen_versions(known, (key, entry))
         # Also a directory that was deleted before, or the trash would still list its name.
-        if not key.startswith(OF_PATHS) and not all(one.is_purge for one in entry.versions):
+        if not key.startswith(HISTORY_PREFIXES) and not all(one.is_purge for one in entry.versions):
             draft.write(from_key(key), nothing)
     return known
 
@@ -81,7 +81,7 @@ def purge_old_versions(
         add_seen_versions(known, (key, entry))
         files = [one for one in entry.versions if is_file(key, one)]
         old = [one for one in files if one.content.hash not in contents]
-        if old and not key.startswith(OF_PATHS):
+        if old and not key.startswith(HISTORY_PREFIXES):
             visible = visible_versions(entry)
             if visible.is_live:  # writing it again replaces the overruled versions beside it
                 draft.write(from_key(key), state_of(visible.winner), again=visible.winner)
@@ -138,7 +138,7 @@ def add_seen_versions(seen: dict[int, int], trace: Trace) -> None:
     """
     key, entry = trace
     told: list[Dot] = [dot_of(key, version) for version in entry.versions]
-    if not key.startswith(OF_PATHS):
+    if not key.startswith(HISTORY_PREFIXES):
         told += entry.context
     for incarnation, n in told:
         seen[incarnation] = max(n, seen.get(incarnation, 0))
@@ -181,7 +181,7 @@ def is_bookkeeping(key: bytes) -> bool:
 
 def dot_of(key: bytes, version: Version) -> Dot:
     """Return the dot of the version whose state an entry holds."""
-    named = _ID.findall(key.rpartition(b"\0")[2]) if key.startswith(OF_PATHS) else []
+    named = _ID.findall(key.rpartition(b"\0")[2]) if key.startswith(HISTORY_PREFIXES) else []
     return (int(named[-1][0], 16), int(named[-1][1], 16)) if named else version.dot
 
 
@@ -198,7 +198,7 @@ def is_seen(
 ) -> bool:
     """Whether a vector covers the version whose state an entry holds, and it is not current."""
     incarnation, n = dot_of(key, version)
-    is_deletion = not key.startswith(OF_PATHS) and _deletes(version, seen)
+    is_deletion = not key.startswith(HISTORY_PREFIXES) and _deletes(version, seen)
     if current is not None:
         if (incarnation, n) in current or not is_file(key, version):
             return False

@@ -42,7 +42,7 @@ from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals, default_arrival
 from aeorsync.storage.commit.path_state import State, state_of
-from aeorsync.storage.tree.snapshot_records import GIVEN_UP, OF_PATHS, SETTLED
+from aeorsync.storage.tree.snapshot_records import GIVEN_UP, HISTORY_PREFIXES, SETTLED
 from aeorsync.storage.tree.views import View, is_system_key
 
 Tombstone: TypeAlias = tuple[bytes | None, State]
@@ -175,7 +175,7 @@ def _record_key(prefix: bytes, key: bytes, name: str) -> bytes | None:
 
 def is_history_key(key: bytes) -> bool:
     """Whether a key belongs to a history record of a path."""
-    return key.startswith(OF_PATHS)
+    return key.startswith(HISTORY_PREFIXES)
 
 
 def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:

@@ -32,7 +32,7 @@ from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, say_left
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import describe_trees, has_traces, remove_purged_versions
-from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, Fork, Snapshot, read_every
+from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES, PURGES, Fork, Snapshot, read_every
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
 
@@ -139,7 +139,7 @@ class Purging:
                     continue
                 if scope.is_untouched(key, entry):
                     awaited = awaited if has_deletions else _DELETIONS
-                elif key.startswith(OF_PATHS):
+                elif key.startswith(HISTORY_PREFIXES):
                     past.append((key, entry))
                 elif late_deletions(entry):
                     deleted.append(key)

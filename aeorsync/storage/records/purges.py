@@ -51,7 +51,7 @@ from aeorsync.storage.changes.purge import (
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.notes import TEXT, Notes
-from aeorsync.storage.tree.snapshot_records import OF_PATHS, PURGES, path_in_fork, path_in_purge
+from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES, PURGES, path_in_fork, path_in_purge
 from aeorsync.storage.tree.views import View
 
 _MAX_RECORD: Final = 1 << 23
@@ -118,7 +118,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
     def _is_present(self, key: bytes, entry: Entry) -> bool:
         """Whether the present tree still has a version of a trace, so that it is not old here."""
-        present = None if key.startswith(OF_PATHS) else self.view.entry(key)
+        present = None if key.startswith(HISTORY_PREFIXES) else self.view.entry(key)
         if present is None or late_deletions(present):
             return False
         return not {one.dot for one in present.versions}.isdisjoint(x.dot for x in entry.versions)

@@ -44,7 +44,7 @@ SETTLED = to_key(join(FORKS, "settled")) + b"\0"
 REPLACED_PATH = join(FORKS, "replaced")
 REPLACED = to_key(REPLACED_PATH) + b"\0"
 """Prefix of the keys of replaced versions; no fork has this id."""
-OF_PATHS = GIVEN_UP, SETTLED, REPLACED
+HISTORY_PREFIXES = GIVEN_UP, SETTLED, REPLACED
 """Key prefixes of history records. Each is followed by the path and then a name."""
 PURGES = join(SYSTEM, "purges")
 """Folder of the purge records (`storage.records.purges`)."""
@@ -127,7 +127,7 @@ def path_in_fork(key: bytes) -> TreePath | None:
     """Return the client-visible path of a fork change or history record, or None."""
     if not key.startswith(_FORKS):
         return None
-    own = key_of_path(key) if key.startswith(OF_PATHS) else key[len(_FORKS) :].partition(b"\0")[2]
+    own = key_of_path(key) if key.startswith(HISTORY_PREFIXES) else key[len(_FORKS) :].partition(b"\0")[2]
     return from_key(own) if own else None
 
 
@@ -139,7 +139,7 @@ def path_in_purge(key: bytes) -> TreePath | None:
 
 def key_of_path(key: bytes) -> bytes:
     """Return the key of the path that a history record belongs to, or any other key as is."""
-    for prefix in OF_PATHS:
+    for prefix in HISTORY_PREFIXES:
         if key.startswith(prefix):
             return key[len(prefix) :].rpartition(b"\0")[0]
     return key

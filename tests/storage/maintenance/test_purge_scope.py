@@ -14,7 +14,7 @@ from aeorsync.storage.maintenance.purging import HELP_MS, Purging
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
-from aeorsync.storage.tree.snapshot_records import OF_PATHS
+from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES
 from tests.storage.maintenance.test_purging import carry_out, in_snapshot, past_of, purge
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
@@ -91,7 +91,7 @@ def test_an_import_brings_back_the_history_of_a_file_that_stays(
     before = past_of(edge, OWN)
     purge_at_the_hub(edge, clock)
     with edge.view() as view:
-        past = [one for one in traces_in(view, parse("/d")) if one[0].startswith(OF_PATHS)]
+        past = [one for one in traces_in(view, parse("/d")) if one[0].startswith(HISTORY_PREFIXES)]
     edge.forget(past).result(30)
     import_archive(edge, tmp_path / "old.export", system=True)
     assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
