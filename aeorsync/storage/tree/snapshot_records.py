@@ -53,7 +53,7 @@ DAV_READS = join(SYSTEM, "webdav-reads")
 _PURGES = to_key(PURGES) + b"\0"
 _EMPTY = EMPTY.hex()
 
-_MOST_PARSED = 4096
+_MAX_PARSED = 4096
 _parsed: dict[bytes, "Snapshot | Fork"] = {}
 """Cached records by the content hash of their file; all repositories of this process share it."""
 
@@ -208,7 +208,7 @@ def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Re
         return known
     record = parse(b"".join(read(content)), shape)
     if record is not None:
-        if len(_parsed) >= _MOST_PARSED:
+        if len(_parsed) >= _MAX_PARSED:
             _parsed.clear()
         _parsed[content.hash] = record
     return record
