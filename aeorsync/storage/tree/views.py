@@ -53,7 +53,7 @@ class NodeCache:
         """Start empty. The cached nodes may take about ``most`` bytes of memory."""
         self._store = store
         self._most = most
-        self._new, self._old = _Held(), _Held()
+        self._new, self._old = _Generation(), _Generation()
         self._lock = threading.Lock()
 
     def read(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
@@ -109,7 +109,7 @@ class NodeCache:
     def clear(self) -> None:
         """Drop all nodes."""
         with self._lock:
-            self._new, self._old = _Held(), _Held()
+            self._new, self._old = _Generation(), _Generation()
 
     def forget(self, names: Collection[bytes]) -> None:
         """Drop nodes that the store has removed."""
@@ -121,12 +121,12 @@ class NodeCache:
         """Drop nodes not read since the last call, if the cache is more than a quarter full."""
         with self._lock:
             if self.held > self._most // 4:
-                self._new, self._old = _Held(), self._new
+                self._new, self._old = _Generation(), self._new
 
     def _hold(self, name: bytes, node: Node, size: int) -> None:
         """Cache a node. The caller holds the lock."""
         if self._new.size + size > self._most // 2:
-            self._new, self._old = _Held(), self._new
+            self._new, self._old = _Generation(), self._new
         if name in self._old.nodes:
             self._old.drop([name])
         if name not in self._new.nodes:
@@ -145,7 +145,7 @@ def _size(node: Node, body: bytes) -> int:
     return len(body) + _NODE_BYTES + _KEY_BYTES * len(node.keys)
 
 
-class _Held:
+class _Generation:
     """One generation of the cache: its nodes and their approximate size in bytes."""
 
     def __init__(self) -> None:
