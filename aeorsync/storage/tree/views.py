@@ -38,7 +38,7 @@ TOLD_PLACES: Final = 4096
 TOLD_HOLD_S: Final = 300.0
 TOLD_BEHIND: Final = 100_000
 """Number of changes after which a live query's tree is released early, since it pins old nodes."""
-_MOST_AHEAD: Final = 64
+_MAX_READ_AHEAD: Final = 64
 
 
 class NodeCache:
@@ -446,5 +446,5 @@ class ReadAhead:
             names = [*map(child_id, parent.values)]
             if name in names:
                 first = names.index(name) + 1
-                return names[first : first + min(self._done[level], _MOST_AHEAD)]
+                return names[first : first + min(self._done[level], _MAX_READ_AHEAD)]
         return ()
