@@ -34,7 +34,7 @@ _SYSTEM_END = SYSTEM_KEY + b"\x01"
 
 PLACES: Final = 4
 HOLD_S: Final = 30.0
-TOLD_PLACES: Final = 4096
+LIVE_QUERY_MAX_VIEWS: Final = 4096
 TOLD_HOLD_S: Final = 300.0
 TOLD_BEHIND: Final = 100_000
 """Number of changes after which a live query's tree is released early, since it pins old nodes."""
