@@ -55,7 +55,7 @@ from aeorsync.storage.changes.operations import Deleted, deleted_with
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.snapshots.history import readable_target
-from aeorsync.storage.tree.private_folders import private_root, refuse_restore, paths_to_skip
+from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, refuse_restore
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
 
@@ -315,7 +315,9 @@ def _restore_all(
     Returns the restored paths, the paths that are blocked, and the private folders that were
     skipped.
     """
-    left, private = paths_to_skip(draft.view, {at: one.kind == Kind.DIRECTORY for at, one in deleted})
+    left, private = paths_to_skip(
+        draft.view, {at: one.kind == Kind.DIRECTORY for at, one in deleted}
+    )
     done: list[str] = []
     taken: list[str] = []
     for one in deleted:

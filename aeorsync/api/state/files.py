@@ -16,7 +16,12 @@ from aeorsync.storage.records.accounts import KEYS, USERS, Accounts
 from aeorsync.storage.records.exposed_keys import ExposedKeys
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
-from aeorsync.storage.tree.views import TOLD_BEHIND, LIVE_QUERY_HOLD_S, LIVE_QUERY_MAX_VIEWS, PinnedViews
+from aeorsync.storage.tree.views import (
+    LIVE_QUERY_HOLD_S,
+    LIVE_QUERY_MAX_LAG,
+    LIVE_QUERY_MAX_VIEWS,
+    PinnedViews,
+)
 from aeorsync.wire.conflicts import Author
 from aeorsync.wire.limits import MIB
 
@@ -45,7 +50,9 @@ class Files:
         # Views of trees that clients are reading page by page.
         self.shelf = PinnedViews(_monotonic)
         # Views of the trees that clients of live queries have.
-        self.told = PinnedViews(_monotonic, LIVE_QUERY_MAX_VIEWS, LIVE_QUERY_HOLD_S, TOLD_BEHIND)
+        self.told = PinnedViews(
+            _monotonic, LIVE_QUERY_MAX_VIEWS, LIVE_QUERY_HOLD_S, LIVE_QUERY_MAX_LAG
+        )
 
     def _release_views(self, seq: int) -> None:
         """Close older views that are not essential. Their readers start over."""

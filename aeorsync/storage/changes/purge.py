@@ -60,7 +60,9 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     for key, entry in found:
         add_seen_versions(known, (key, entry))
         # Also a directory that was deleted before, or the trash would still list its name.
-        if not key.startswith(HISTORY_PREFIXES) and not all(one.is_purge for one in entry.versions):
+        if not key.startswith(HISTORY_PREFIXES) and not all(
+            one.is_purge for one in entry.versions
+        ):
             draft.write(from_key(key), nothing)
     return known
 

@@ -235,8 +235,8 @@ class FileReader:
     def hashes(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """Return the content hash of each chunk, as a file of its own, by the chunk's id.
 
-        Missing and damaged chunks are left out. Reading `_CHUNKS_PER_READ` chunks at once takes a third
-        of the time of reading them one by one.
+        Missing and damaged chunks are left out. Reading `_CHUNKS_PER_READ` chunks at once takes a
+        third of the time of reading them one by one.
         """
         ordered = sorted(names)
         found = {}
@@ -268,7 +268,9 @@ class FileReader:
         self, content: Content, start: int, end: int, batch_bytes: int
     ) -> Iterator[list[tuple[int, bytes, int]]]:
         """Return the references to a range of a file, in batches of about ``batch_bytes`` bytes."""
-        return by_size(data_references(content, self.piece, start, end), itemgetter(2), batch_bytes)
+        return by_size(
+            data_references(content, self.piece, start, end), itemgetter(2), batch_bytes
+        )
 
     def _unpack(self, chunk: StoredChunk) -> bytes | memoryview:
         try:

@@ -32,7 +32,13 @@ from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, say_left
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import describe_trees, has_traces, remove_purged_versions
-from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES, PURGES, Fork, Snapshot, read_every
+from aeorsync.storage.tree.snapshot_records import (
+    HISTORY_PREFIXES,
+    PURGES,
+    Fork,
+    Snapshot,
+    read_every,
+)
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
 

@@ -51,7 +51,12 @@ from aeorsync.storage.changes.purge import (
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.notes import TEXT, Notes
-from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES, PURGES, path_in_fork, path_in_purge
+from aeorsync.storage.tree.snapshot_records import (
+    HISTORY_PREFIXES,
+    PURGES,
+    path_in_fork,
+    path_in_purge,
+)
 from aeorsync.storage.tree.views import View
 
 _MAX_RECORD: Final = 1 << 23

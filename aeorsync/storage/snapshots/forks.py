@@ -227,7 +227,9 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
         if entry is not None and (seen := _to_fork_entry(entry)) is not None:
             entries[from_key(key[len(folder) + 1 :])] = seen
     kinds = {path: visible_versions(entry).winner.kind for path, entry in entries.items()}
-    left, private = paths_to_skip(draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds})
+    left, private = paths_to_skip(
+        draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds}
+    )
     changed = [
         path
         for path, entry in entries.items()

@@ -42,7 +42,7 @@ from aeorsync.storage.commit.path_state import is_leaf, kind_of, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_base
 from aeorsync.storage.snapshots.timeline import Timeline, timelines
-from aeorsync.storage.tree.private_folders import refuse_restore, paths_to_skip
+from aeorsync.storage.tree.private_folders import paths_to_skip, refuse_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 

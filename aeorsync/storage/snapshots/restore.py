@@ -31,7 +31,7 @@ from aeorsync.storage.commit.path_state import State, state_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.retention import snapshots_enabled
 from aeorsync.storage.snapshots.snapshots import auto_snapshot
-from aeorsync.storage.tree.private_folders import refuse_restore, paths_to_skip
+from aeorsync.storage.tree.private_folders import paths_to_skip, refuse_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from aeorsync.storage.tree.views import View, is_system_key
 
@@ -173,7 +173,9 @@ def _apply_plan(
     by: Snapshot | None = None,
 ) -> Restored:
     steps = [(key, data) for key, data in plan if _differs(draft.entry(key), data)]
-    left, private = paths_to_skip(draft.view, {from_key(key): _is_folder(data) for key, data in steps})
+    left, private = paths_to_skip(
+        draft.view, {from_key(key): _is_folder(data) for key, data in steps}
+    )
     steps = [(key, data) for key, data in steps if from_key(key) not in left]
     if not steps:
         return Restored(0, private=private)

@@ -48,7 +48,9 @@ def refuse_restore(view: View, path: TreePath) -> None:
         )
 
 
-def paths_to_skip(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[TreePath], list[TreePath]]:
+def paths_to_skip(
+    view: View, changes: Mapping[TreePath, bool]
+) -> tuple[set[TreePath], list[TreePath]]:
     """Return the paths that a restore must skip, and the private folders responsible.
 
     ``changes`` maps each path that the restore would change to whether it would then be a folder.
@@ -63,7 +65,10 @@ def paths_to_skip(view: View, changes: Mapping[TreePath, bool]) -> tuple[set[Tre
 def _roots(view: View, paths: Iterable[TreePath]) -> dict[TreePath, TreePath]:
     root_at = cache(partial(private_root_at, view))
     return {
-        path: root for path in paths for candidate in (path, *ancestors(path)) if (root := root_at(candidate))
+        path: root
+        for path in paths
+        for candidate in (path, *ancestors(path))
+        if (root := root_at(candidate))
     }
 
 

@@ -127,7 +127,11 @@ def path_in_fork(key: bytes) -> TreePath | None:
     """Return the client-visible path of a fork change or history record, or None."""
     if not key.startswith(_FORKS):
         return None
-    own = key_of_path(key) if key.startswith(HISTORY_PREFIXES) else key[len(_FORKS) :].partition(b"\0")[2]
+    own = (
+        key_of_path(key)
+        if key.startswith(HISTORY_PREFIXES)
+        else key[len(_FORKS) :].partition(b"\0")[2]
+    )
     return from_key(own) if own else None
 
 

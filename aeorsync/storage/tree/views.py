@@ -36,7 +36,7 @@ PLACES: Final = 4
 HOLD_S: Final = 30.0
 LIVE_QUERY_MAX_VIEWS: Final = 4096
 LIVE_QUERY_HOLD_S: Final = 300.0
-TOLD_BEHIND: Final = 100_000
+LIVE_QUERY_MAX_LAG: Final = 100_000
 """Number of changes after which a live query's tree is released early, since it pins old nodes."""
 _MAX_READ_AHEAD: Final = 64
 
