@@ -235,7 +235,7 @@ class PeerPresence:
 
     def record_heartbeat(self, due_s: float) -> None:
         """Record a heartbeat; the next one is due in ``due_s``."""
-        self._detector.heard(self._now(), due_s)
+        self._detector.record_heartbeat(self._now(), due_s)
         self._note()
 
     def record_disconnect(self) -> None:
@@ -256,7 +256,7 @@ class PeerPresence:
         if missed_s:
             self._detector.discount_pause(missed_s, now)
         if self._called_at is not None and not is_connected:
-            self._detector.heard(self._called_at, CALL_S)
+            self._detector.record_heartbeat(self._called_at, CALL_S)
         self._detector.look(now)
         self._note()
 

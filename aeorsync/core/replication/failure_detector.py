@@ -65,7 +65,7 @@ class FailureDetector:
         self._due_s = 0.0
         self._heard = self._lost = self._suspected = now
 
-    def heard(self, now: float, due_s: float) -> None:
+    def record_heartbeat(self, now: float, due_s: float) -> None:
         """Record a heartbeat. The next one is due in ``due_s`` seconds.
 
         A heartbeat that is not newer than the last recorded event is ignored.

@@ -31,7 +31,7 @@ def live(
         while look < heard:
             assert look < 2 or detector.look(look) is Presence.ACTIVE
             look += LOOK_S
-        detector.heard(heard, 1)
+        detector.record_heartbeat(heard, 1)
         last = heard
     return last
 
@@ -54,7 +54,7 @@ def test_a_node_that_falls_silent_is_suspected_in_time_and_has_failed_10_s_later
     assert detector.look(at + 10.1) is Presence.FAILED
     assert detector.look(at + 100_000) is Presence.FAILED
     assert detector.phi <= MAX_PHI
-    detector.heard(at + 100_001, 1)
+    detector.record_heartbeat(at + 100_001, 1)
     assert detector.presence is Presence.ACTIVE
     assert detector.phi == 0
 
@@ -72,14 +72,14 @@ def test_a_node_whose_signs_come_up_to_300_ms_early_or_late_is_never_suspected(
 def test_a_burst_of_news_does_not_make_the_next_sign_due_earlier() -> None:
     detector = FailureDetector(SETTINGS, 0)
     for number in range(1, 1000):
-        detector.heard(number / 100, 1)
+        detector.record_heartbeat(number / 100, 1)
     assert detector.look(9.99 + 2.9) is Presence.ACTIVE
 
 
 def test_a_node_that_promises_a_sign_every_15_s_is_not_suspected_between_them() -> None:
     detector = FailureDetector(SETTINGS, 0)
     for beat in range(1, 30):
-        detector.heard(beat * 15, 15)
+        detector.record_heartbeat(beat * 15, 15)
         assert detector.look(beat * 15 + 16) is Presence.ACTIVE
     last = 29 * 15
     assert suspected_at(detector, last) - last == pytest.approx(19, abs=0.1)
@@ -88,9 +88,9 @@ def test_a_node_that_promises_a_sign_every_15_s_is_not_suspected_between_them() 
 def test_when_its_connection_breaks_a_node_has_5_s_to_be_heard_again() -> None:
     for due_s in (1, 15, 90):
         detector = FailureDetector(SETTINGS, 0)
-        detector.heard(1, due_s)
+        detector.record_heartbeat(1, due_s)
         detector.record_disconnect(2)
-        detector.heard(1.5, 15)  # it was on its way
+        detector.record_heartbeat(1.5, 15)  # it was on its way
         assert suspected_at(detector, 2) == pytest.approx(7, abs=0.1)
         # Attempts that fail change nothing.
         detector.record_disconnect(12)
@@ -126,7 +126,7 @@ def test_the_numbers_can_be_set() -> None:
     )
     detector = FailureDetector(settings, 0)
     for beat in range(1, 10):
-        detector.heard(2 * beat, 2)
+        detector.record_heartbeat(2 * beat, 2)
     at = suspected_at(detector, 18)
     assert 18 + 4 < at < 18 + 60
     assert detector.look(at + 1) is Presence.FAILED
