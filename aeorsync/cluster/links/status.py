@@ -257,7 +257,7 @@ class PeerPresence:
             self._detector.discount_pause(missed_s, now)
         if self._called_at is not None and not is_connected:
             self._detector.record_heartbeat(self._called_at, CALL_S)
-        self._detector.look(now)
+        self._detector.evaluate(now)
         self._note()
 
     def _note(self) -> None:

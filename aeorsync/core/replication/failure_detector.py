@@ -93,7 +93,7 @@ class FailureDetector:
         self._heard = min(now, self._heard + missed_s)
         self._suspected = min(now, self._suspected + missed_s)
 
-    def look(self, now: float) -> Presence:
+    def evaluate(self, now: float) -> Presence:
         """Update and return the node's availability as of ``now``."""
         settings, silence = self._settings, now - self._heard
         self.phi = self._phi(silence)
