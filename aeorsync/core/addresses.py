@@ -36,7 +36,7 @@ def parse_address(text: str) -> str:
     if parts.scheme not in {"http", "https"} or not host:
         raise BadRequestError("a peer's address must be http://host:port or https://host:port")
     if parts.path.strip("/") or parts.query or parts.fragment or "@" in parts.netloc:
-        raise BadRequestError("a peer's address must have nothing but a scheme, a host and a port")
+        raise BadRequestError("a peer's address must contain only a scheme, a host and a port")
     return _format_url(parts.scheme, host, port)
 
 

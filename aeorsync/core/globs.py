@@ -136,13 +136,13 @@ def parse_user_glob(text: str) -> Glob:
     plain = "/".join(filter(None, text.lstrip("!").split("/")))
     sign, matched = ("!", "everything") if glob.is_negated else ("", "nothing")
     if not plain:
-        advice = 'say "**" for everything'
+        advice = 'use "**" to match everything'
     elif text.endswith("/"):
-        advice = f'no path ends in a slash; say "{sign}/{plain}/**"'
+        advice = f'no path ends in a slash; use "{sign}/{plain}/**"'
     elif "//" in text:
-        advice = f'no path has two slashes in a row; say "{sign}/{plain}"'
+        advice = f'no path has two slashes in a row; use "{sign}/{plain}"'
     else:
-        advice = f'paths begin with a slash; say "{sign}/{plain}" or "{sign}**/{plain}"'
+        advice = f'paths begin with a slash; use "{sign}/{plain}" or "{sign}**/{plain}"'
     raise BadRequestError(f"it matches {matched}: {advice}")
 
 
@@ -150,8 +150,8 @@ def check_match_cost(globs: Iterable[Glob]) -> None:
     """Reject user-supplied globs for a query or key if they are too expensive to match."""
     if sum(glob.weight for glob in globs) > MAX_WEIGHT:
         raise BadRequestError(
-            "it would take too long to match: use fewer ? and brackets behind stars, and fewer"
-            " letters between them"
+            "it would take too long to match: use fewer ? and brackets after stars, and "
+            "fewer characters between them"
         )
 
 
@@ -169,7 +169,9 @@ class Globs:
         for text in texts:
             globs.append(Glob.parse(text))
             if len(globs) > MAX_GLOBS or sum(glob.size for glob in globs) > MAX_EXPANDED_ALL:
-                raise BadRequestError(f"There are more than {MAX_GLOBS} globs, or too long ones.")
+                raise BadRequestError(
+                    f"There are more than {MAX_GLOBS} globs, or the globs are too long."
+                )
         plain = [glob.expression for glob in globs if not glob.is_negated]
         return cls(tuple(globs), _compile(b"|".join(plain)) if plain else None)
 
@@ -249,7 +251,7 @@ class _Reader:
             byte = self._next()
             last = self._next() if byte == b"\\" else byte
         if first > last:
-            raise BadRequestError("A range in a glob is the wrong way round.")
+            raise BadRequestError("A character range in a glob is reversed.")
         return range(first[0], last[0] + 1)
 
     def _choice(self, depth: int) -> _Choice:
@@ -292,7 +294,7 @@ def _expand(sequence: _Sequence) -> list[_Symbols]:
         count = len(expansions) * len(tails)
         size = len(tails) * sum(map(len, expansions)) + len(expansions) * sum(map(len, tails))
         if count > MAX_ALTERNATIVES or size > MAX_EXPANDED:
-            raise BadRequestError("The braces of a glob stand for too many alternatives.")
+            raise BadRequestError("The braces of a glob expand to too many alternatives.")
         if count == 1:
             expansions[0] += tails[0]
         else:

@@ -71,7 +71,7 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
     if depth == 0 or not _is_object(patch):
         return patch
     if not levels:
-        raise BadRequestError(f"the patch has more than {MAX_LEVELS} objects in each other")
+        raise BadRequestError(f"the patch has more than {MAX_LEVELS} levels of nested objects")
     members = _members(document) if document is not None and _is_object(document) else {}
     for name, value in _members(patch).items():
         change = bytes(value)

@@ -21,8 +21,8 @@ from aeorsync.errors import BadRequestError
 
 _GLOB: Final = "/.aeordb-system/written before "
 _INVALID_START_MESSAGE: Final = (
-    "start_time must be a time of the past with its zone, such as 2026-12-20T09:30:00Z, or"
-    " milliseconds since 1970; nothing was changed"
+    "start_time must be a past time with a time zone, such as 2026-12-20T09:30:00Z, or "
+    "milliseconds since 1970; nothing was changed"
 )
 
 

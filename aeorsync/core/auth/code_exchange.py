@@ -71,5 +71,5 @@ class Exchange:
         try:
             common = self._side.finish(message)
         except Exception as error:  # the library has many kinds, and some are bare `Exception`
-            raise BadRequestError("that is no message of an exchange") from error
+            raise BadRequestError("the code exchange message is invalid") from error
         return SharedSecret(common, is_host=self._is_host, random=self._random)

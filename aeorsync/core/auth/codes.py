@@ -39,7 +39,7 @@ class Code(msgspec.Struct, frozen=True):
             if word not in WORDS:
                 meant = closest(word, WORDS)
                 hint = "" if meant is None else f". Did you mean {meant}?"
-                raise BadRequestError(f"{word} is no word of a code{hint}")
+                raise BadRequestError(f"{word} is not a valid code word{hint}")
         return cls(int(found[1]), "-".join(words))
 
     def __str__(self) -> str:

@@ -94,9 +94,9 @@ def expiry_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
         asked = DEFAULT_DAYS if days is None else days
         minutes = min(max(asked, MIN_DAYS), MAX_DAYS) * _DAY_MINUTES
     elif days is not None:
-        raise BadRequestError("say how long it works in days or in minutes, not in both")
+        raise BadRequestError("specify the lifetime in days or in minutes, not both")
     elif not 1 <= minutes <= most:
-        raise BadRequestError(f"it can work for 1 to {most} minutes")
+        raise BadRequestError(f"the lifetime must be 1 to {most} minutes")
     return max(now_ms, EARLIEST_MS) + minutes * _MINUTE_MS
 
 
@@ -104,7 +104,10 @@ def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
     """Return a warning for each rule that names a path but does not cover its contents."""
     globs = [rule.glob for rule in rules if rule.permitted != _METRICS]
     return tuple(
-        f"the rule {glob} is for that path alone; what is in a folder needs {inside}"
+        (
+            f"the rule {glob} matches only that path; to cover the contents of a folder, add "
+            f"{inside}"
+        )
         for glob in globs
         if (inside := f"{glob.removesuffix('/')}/**") not in globs and is_literal_path(glob)
     )
@@ -113,5 +116,5 @@ def warnings(rules: Sequence[KeyRule]) -> tuple[str, ...]:
 def check_label(label: str | None) -> str | None:
     """Check that a label is printable and fits on one line, and return it."""
     if label is not None and (len(label) > MAX_LABEL or not label.isprintable()):
-        raise BadRequestError(f"a label has at most {MAX_LABEL} characters that can be seen")
+        raise BadRequestError(f"a label must have at most {MAX_LABEL} printable characters")
     return label

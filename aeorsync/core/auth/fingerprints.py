@@ -23,6 +23,6 @@ def parse_fingerprint(text: str) -> str:
     digits = text.strip().lower().removeprefix("sha256:").replace(":", "").replace(" ", "")
     if len(digits) != _DIGITS or set(digits) - set("0123456789abcdef"):
         raise BadRequestError(
-            f"{text!r:.100} is no fingerprint: it has {_DIGITS} hex digits (SHA-256)"
+            f"{text!r:.100} is not a fingerprint: expected {_DIGITS} hex digits (SHA-256)"
         )
     return digits

@@ -49,7 +49,7 @@ def parse_serial(text: str) -> int:
     if 0 < len(digits) <= _MAX_DIGITS and set(digits) <= set("0123456789abcdef"):
         return int(digits, 16)
     raise BadRequestError(
-        f"{text!r:.80} is no serial number of a certificate; it has 1 to {_MAX_DIGITS} hex digits"
+        f"{text!r:.80} is not a certificate serial number: expected 1 to {_MAX_DIGITS} hex digits"
     )
 
 

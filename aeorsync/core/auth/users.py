@@ -83,7 +83,7 @@ def check_username(name: str) -> str:
     if not name[0].isalnum():
         raise BadRequestError("a username begins with a letter or a digit")
     if fold(name) == ROOT_NAME:
-        raise BadRequestError("root is not a name to give")
+        raise BadRequestError("the username root is reserved")
     if _is_uuid(name):
         raise BadRequestError("a username must not look like an id")
     return name
@@ -123,7 +123,7 @@ def check_tags(tags: Sequence[str]) -> tuple[str, ...]:
         raise BadRequestError(f"there are more than {MAX_TAGS} tags")
     for tag in tags:
         if not tag.strip() or len(tag) > MAX_NAME or not tag.isprintable():
-            raise BadRequestError(f"a tag has 1 to {MAX_NAME} characters that can be seen")
+            raise BadRequestError(f"a tag must have 1 to {MAX_NAME} printable characters")
     return tuple(dict.fromkeys(tags))
 
 

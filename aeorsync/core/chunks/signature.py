@@ -47,7 +47,7 @@ def chunk_signature(plain: bytes | memoryview) -> bytes:
 def check_parts(described: bytes) -> bytes:
     """Validate and return a chunk signature received from another node or client."""
     if len(described) % _PART.size:
-        raise BadRequestError("the parts of a chunk are cut off")
+        raise BadRequestError("the chunk signature is truncated")
     return described
 
 
@@ -98,14 +98,14 @@ def apply_delta(steps: bytes, old: bytes, size: int) -> bytes:
             at += _WORD.size
             piece = old[word : word + length] if length <= len(old) - word else b""
             if len(piece) != length:
-                raise BadRequestError("steps copy what is not there")
+                raise BadRequestError("the delta copies data from outside the old chunks")
         else:
             break
         made += piece
         if len(made) > size:
             break
     if at != len(steps) or len(made) != size:
-        raise BadRequestError("steps do not make what they claim")
+        raise BadRequestError("the delta is truncated or does not produce the declared size")
     return bytes(made)
 
 

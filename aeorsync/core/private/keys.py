@@ -161,15 +161,13 @@ class FolderKey(Chunking):
                 box = base64.urlsafe_b64decode(text.replace(NAME_CONTINUATION, "") + "==")
                 names.append(self._siv.decrypt(box, [above.encode()]).rstrip(b"\0").decode())
             except (InvalidTag, ValueError) as error:
-                raise ForgedError(
-                    "its name was given, or it was moved, without the key"
-                ) from error
+                raise ForgedError("it was named or moved without the key") from error
             part = text.replace(NAME_CONTINUATION, f"{NAME_CONTINUATION}/")
             above = f"{above}/{part}" if above else part
         path = "/".join(names)
         # Base64 has several encodings of the same bytes, and each would be a separate entry.
         if not all(map(_is_name, names)) or self.hide(path) != hidden:
-            raise ForgedError("its name is none that aeorsync gives")
+            raise ForgedError("its name is not one that aeorsync generates")
         return path
 
     def path_id(self, path: str) -> bytes:

@@ -60,7 +60,9 @@ class Kdf(msgspec.Struct, frozen=True):
             raise ForgedError("its kdf.json cannot be read") from error
         is_sane = PASSES <= kdf.passes <= _MAX_PASSES and MEMORY <= kdf.memory <= _MAX_MEMORY
         if kdf.format != FORMAT or len(kdf.salt) != SALT_SIZE or not is_sane:
-            raise ForgedError("its kdf.json asks for a way to the key that aeorsync never writes")
+            raise ForgedError(
+                "its kdf.json has key derivation parameters that aeorsync never writes"
+            )
         return kdf
 
     def stretch(self, passphrase: str) -> "PassphraseKeys":
