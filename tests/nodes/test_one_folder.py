@@ -41,7 +41,7 @@ def test_of_two_users_who_keep_one_shared_folder_the_second_is_told_who_keeps_it
         ada.await_state("in-sync")
         done = bob.once()
         assert done.returncode == 4, done.stdout + done.stderr
-        assert "you keep this folder" in done.stdout
+        assert "you are syncing this folder" in done.stdout
         with NodeProcess(tmp_path / "stranger") as stranger:
             assert keeps(stranger, tmp_path, "elsewhere", shared, "/docs").once().returncode == 0
         (tmp_path / "link").symlink_to(shared)
