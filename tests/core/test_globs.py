@@ -131,8 +131,8 @@ def test_a_hostile_glob_takes_no_exponential_time() -> None:
     [
         ("photos/**", '"/photos/**"'),
         ("*.txt", '"**/*.txt"'),
-        ("!photos/**", 'matches everything: paths begin with a slash; say "!/photos/**"'),
-        ("/a//b", 'say "/a/b"'),
+        ("!photos/**", 'matches everything: paths begin with a slash; use "!/photos/**"'),
+        ("/a//b", 'use "/a/b"'),
         ("**.txt", "begin with a slash"),
         ("[/]a", "begin with a slash"),
         ("{a,b}/**", "begin with a slash"),
