@@ -154,7 +154,7 @@ def test_conflicts_are_listed_compared_and_settled(run: Run, node: NodeProcess) 
     assert told(run("conflicts", "list", "--json"))["count"] == 2
     assert told(run("conflicts", "list", "/con/y", "--json"))["count"] == 1
     assert b"both edited" in run("conflicts", "list", "/con").stdout
-    assert b"2 conflicts" in run("status").stdout
+    assert b"2 unresolved conflicts" in run("status").stdout
     shown = run("conflicts", "show", "/con/x").stdout
     versions = told(run("conflicts", "show", "/con/x", "--json"))["versions"]
     for version in versions:
@@ -372,7 +372,10 @@ def test_what_makes_no_sense_is_refused(run: Run) -> None:
     run("find", "/", "--newer", "soon", code=Exit.USAGE)
     run("find", "/", "--sort", "colour", code=Exit.USAGE)
     run("find", "/", "--type", "dir", code=Exit.FAILED)
-    assert b"no --sort" in run("find", "/", "--watch", "--sort", "size", code=Exit.USAGE).stderr
+    assert (
+        b"combined with --sort"
+        in run("find", "/", "--watch", "--sort", "size", code=Exit.USAGE).stderr
+    )
 
 
 def test_watching_goes_on_until_it_is_interrupted(run: Run, environment: dict[str, str]) -> None:

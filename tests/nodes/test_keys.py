@@ -127,7 +127,7 @@ def test_somebody_is_given_access_and_loses_it_by_commands(run: Run, node: NodeP
     run("users", "set", "ada", code=Exit.USAGE)
 
     run("users", "remove", "ada", code=Exit.USAGE)
-    assert b"gone" in run("users", "remove", "ada", "--yes").stdout
+    assert b"deleted user ada" in run("users", "remove", "ada", "--yes").stdout
     assert status(node, key) == 401
     run("users", "remove", "ada", "--yes", code=Exit.NOT_FOUND)
 

@@ -243,7 +243,7 @@ def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: No
     empty.put("/a b.txt", b"x")
     assert json.loads(said("restore", shown["id"], "--json"))["changed"] == 1
 
-    assert "forgotten" in said("delete", "first one")
+    assert "deleted snapshot" in said("delete", "first one")
     gone = run("snapshots", "delete", "first one", code=Exit.NOT_FOUND)
     assert b"there is no snapshot first one" in gone.stderr
     run("snapshots", "list", "--key", "wrong", code=Exit.NODE_REFUSED)

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync import AsyncClient, Client
+from aeorsync import Client
+from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
 from tests.nodes.conftest import Run, told
@@ -56,15 +57,15 @@ def test_a_command_that_loses_its_connection_halfway_names_what_was_done(
         run("fork", "promote", make_conflict(node, path))
         if command in {"rm", "conflicts undo"}:
             run("conflicts", "resolve", path, "--pick", "2")
-    real = getattr(AsyncClient, call)
+    real = getattr(BaseClient, call)
 
-    async def failing(client: AsyncClient, path: str, *more: object, **options: object) -> object:
+    async def failing(client: BaseClient, path: str, *more: object, **options: object) -> object:
         if path == second:
             raise UnavailableError("the connection was lost")
         return await real(client, path, *more, **options)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(AsyncClient, call, failing)
+        patch.setattr(BaseClient, call, failing)
         done = run(*command.split(), first, second, code=Exit.NODE_UNREACHABLE)
     assert done.stderr.splitlines()[0].endswith(f"lost; already {verb}: {first}".encode())
 

@@ -191,9 +191,9 @@ def test_nothing_is_left_of_a_secret_on_any_node(nodes: Pair, run: Run) -> None:
     assert "1 file" in refused
     assert "monday" in refused
     said = run("purge", "/docs/secret", "--yes", code=31).stdout.decode()
-    assert "away" in said
+    assert "offline" in said
     assert traces(a.data) == []
-    assert b"away" in run(*said.splitlines()[-1].split()[1:], code=31).stdout
+    assert b"offline" in run(*said.splitlines()[-1].split()[1:], code=31).stdout
     b.start()
 
     def is_done() -> bool:

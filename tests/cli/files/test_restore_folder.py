@@ -14,8 +14,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from aeorsync import AsyncClient, Client
+from aeorsync import Client
 from aeorsync.cli.sync import restoring
+from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Restored
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry
@@ -408,9 +409,9 @@ def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_di
     else:
         delete_unconfirmed(ada, FILES)
         ada.sync(code=Exit.MASS_DELETION)
-    real = AsyncClient.restore
+    real = BaseClient.restore
 
-    async def without_f0(client: AsyncClient, path: str, **options: Any) -> Restored:
+    async def without_f0(client: BaseClient, path: str, **options: Any) -> Restored:
         """Reply as a node that has lost the old content of one file."""
         plan = await real(client, path, **options | {"dry_run": True})
         rest = [one for one in plan.changes if one.path != f"{path}/f0.txt"]
@@ -418,7 +419,7 @@ def test_restore_lists_files_whose_content_is_gone_and_keeps_the_copy_on_this_di
             await real(client, one.path, **options)
         return replace(plan, changed=len(rest), changes=rest, unknown=[f"{path}/f0.txt"], stays=1)
 
-    monkeypatch.setattr(AsyncClient, "restore", without_f0)
+    monkeypatch.setattr(BaseClient, "restore", without_f0)
     done = ada.run("restore", ".", "--at", good, code=Exit.FAILED)
     assert all(words in done.out for words in ("is not as it was", "/f0.txt", "copy them"))
     assert ada.files() == FILES

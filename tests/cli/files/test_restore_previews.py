@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from aeorsync import AsyncClient, Client
+from aeorsync import Client
+from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.cli.conftest import Call
 from tests.cli.files.test_restore_folder import node, now
@@ -104,7 +105,7 @@ def test_ls_at_lists_no_subdirectory_without_recursive(
     client.put(f"{top}/implied/c.txt", b"c")
     before, then = aeorsync("ls", top).out, now()
     client.put(f"{top}/sub/b.txt", b"changed")
-    monkeypatch.setattr(AsyncClient, "walk", None)
+    monkeypatch.setattr(BaseClient, "walk", None)
     assert aeorsync("ls", top, "--at", then).out == before
 
 
