@@ -69,11 +69,11 @@ from aeorsync.storage.store.notes import DECIMAL, Note
 
 DAY_MS = 24 * 3_600_000
 GRACE_MS = DAY_MS + TOUCH_MS
-"""A day after the last touch, which may be recorded up to `TOUCH_MS` too early."""
+"""One day after the last touch, which may be recorded up to `TOUCH_MS` too early."""
 PACK_GARBAGE = 0.2
-"""Smallest part of a pack that must be garbage for it to be rewritten."""
+"""Minimum fraction of garbage at which a pack is rewritten."""
 SHORT_GARBAGE = 0.02
-"""Smallest part of a pack that must be garbage for it to be rewritten on a full disk."""
+"""Minimum fraction of garbage at which a pack is rewritten when the disk is full."""
 FEED_ROWS = 1_000_000
 NEVER_MS = 1 << 62
 _COLLECTED = Note(CARE, "collected", DECIMAL)
@@ -85,7 +85,7 @@ _UNREAD = "a pack has chunks that cannot be read now; it stays until they are me
 
 @dataclass(frozen=True, slots=True)
 class Collected:
-    """What a collection did, or would do in a dry run."""
+    """The result of a garbage collection, or the predicted result of a dry run."""
 
     versions: int = 0  # number of versions that were marked
     live_entries: int = 0
@@ -98,7 +98,7 @@ class Collected:
 
 
 class Collector:
-    """Collects the garbage of one repository, in one run at a time. Safe from any thread."""
+    """Collects the garbage of one repository, one run at a time. Thread-safe."""
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class Collector:
         wall: WallClock,
         give_up: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """``give_up`` closes those views of heads before a ``seq`` that can be done without."""
+        """``give_up`` closes the dispensable views of heads before a given ``seq``."""
         self._give_up = give_up
         self._repository = repository
         self._wall = wall
@@ -119,7 +119,7 @@ class Collector:
         self._is_stopped.set()
 
     def last_ms(self) -> int:
-        """Return when the last one ended, in milliseconds since the Unix epoch; 0 for never."""
+        """Return the end time of the last collection in Unix milliseconds, or 0 if none ran."""
         return _COLLECTED.read(self._repository) or 0
 
     def run(
@@ -135,15 +135,15 @@ class Collector:
     ) -> Collected:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
 
-        With ``deleted`` it also sweeps the chunks of deleted files, which then cannot be undeleted
-        here. With ``at_once`` it leaves no trace of any garbage in the files of the store, however
-        new it is: whoever commits a chunk that was touched a moment ago has to send it again. For
-        ``backup_days`` see `Store.compact`.
+        With ``deleted``, the chunks of deleted files are also swept, so those files can no longer
+        be undeleted on this node. With ``at_once``, all garbage is erased from the store's files
+        regardless of its age, and a client that commits a recently touched chunk must upload it
+        again. For ``backup_days``, see `Store.compact`.
 
-        ``check`` is called regularly; an error that it raises ends the collection. So do
-        `BusyError` (another one is running), `CorruptError` (the current trees are damaged;
-        nothing was swept) and `UnavailableError` (the node is stopping, or the disk refused; all
-        that was swept was garbage).
+        ``check`` is called regularly and may raise an exception to end the collection. The
+        collection also ends with `BusyError` (another collection is running), `CorruptError` (the
+        current trees are damaged; nothing was swept) or `UnavailableError` (the node is stopping,
+        or the disk failed; only garbage was swept).
         """
         if not self._turn.acquire(blocking=False):
             raise BusyError("a garbage collection is under way; wait until it has ended")
@@ -154,7 +154,7 @@ class Collector:
             if deleted or room.is_short:
                 garbage = SHORT_GARBAGE
             if room.is_short or (deleted and not is_limited):
-                # Uploads from before this process started cannot be going on any more.
+                # Uploads that began before this process started cannot still be in progress.
                 ran_ms = int((self._wall.monotonic() - self._made_s) * 1000)
                 before = now_ms - min(SHORT_MS, ran_ms)
             since = NEVER_MS if deleted else 0
@@ -185,11 +185,10 @@ class Collector:
 
 @dataclass(frozen=True, slots=True)
 class _Terms:
-    """What counts as garbage in one collection."""
+    """The criteria for garbage in one collection."""
 
     before: int  # chunks touched at or after this time stay; milliseconds since the Unix epoch
-    # Smallest part of a pack that must be garbage for it to be rewritten; 0 to leave no trace of
-    # any.
+    # Minimum fraction of garbage at which a pack is rewritten; 0 to erase all garbage.
     garbage: float
     deleted_since: int  # the chunks of files that were deleted before this time are garbage
     eviction: EvictionPlan  # the replaced versions whose chunks are garbage, too
@@ -269,7 +268,7 @@ class _Run:
 
     def _compact(self, *, dry_run: bool = False) -> Compacted:
         def goes_on() -> bool:
-            self._check_stop()  # by an error, or a purge would count as done with its bytes here
+            self._check_stop()  # raises, or a purge would count as done too early
             return True
 
         garbage, days = self.terms.garbage, self.terms.backup_days
@@ -392,7 +391,7 @@ class _Run:
         if not self._may_take():
             return []
         dead, released = self._dead(rows), self.terms.released
-        # Whoever was told that a released chunk is here, and commits it, has to send it again.
+        # A client that was told a released chunk exists must upload it again to commit it.
         before, permit = (NEVER_MS, released.permit) if released else (self.terms.before, b"")
         if self._store.sweep((), [row.id for row in dead], before, permit):
             return dead

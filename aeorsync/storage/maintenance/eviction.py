@@ -41,7 +41,7 @@ from aeorsync.storage.tree.views import View
 PART: Final = 4
 """Unprotected versions take at most the size of the disk divided by this."""
 SERIES_GAP_MS: Final = 12 * HOUR_MS
-"""Shortest pause between two series of changes of a file."""
+"""Minimum gap between two series of changes to a file."""
 _FREE_PART: Final = 20
 """On a full disk, eviction frees the size of the disk divided by this."""
 _OUTLIER_PART: Final = 4
@@ -54,22 +54,23 @@ _log = get_logger(__name__)
 
 
 class KeptSince(NamedTuple):
-    """Since when something has to be in the past for a node to keep its bytes.
+    """The cutoff times before which a node no longer retains content.
 
-    In milliseconds since the Unix epoch; 0 if all of it stays.
+    Times are in milliseconds since the Unix epoch. A value of 0 means that all content is
+    retained.
     """
 
-    deleted: int  # since when a file has to be deleted
-    replaced: int  # since when a version has to be replaced
+    deleted: int  # earliest deletion time of retained files
+    replaced: int  # earliest replacement time of retained versions
 
 
 def kept_since(repository: Repository) -> KeptSince:
-    """Return what the garbage collections up to now have left."""
+    """Return the cutoff times that previous garbage collections have applied."""
     return KeptSince(_DELETED.read(repository) or 0, _REPLACED.read(repository) or 0)
 
 
 def note_kept(repository: Repository, now: KeptSince) -> None:
-    """Note what a garbage collection leaves, before it removes the rest."""
+    """Record the cutoff times of a garbage collection before it removes anything."""
     before = kept_since(repository)
     if now.deleted > before.deleted:
         _DELETED.write(repository, now.deleted)
@@ -78,7 +79,7 @@ def note_kept(repository: Repository, now: KeptSince) -> None:
 
 
 class _StoredVersion(NamedTuple):
-    """A replaced version with bytes that nothing more important needs."""
+    """A replaced version with chunks that no higher-priority version references."""
 
     replaced_ms: int
     size: int  # stored size of those bytes
@@ -92,7 +93,7 @@ class EvictionPlan:
     replaced_since: int = 0  # versions that were replaced before this time are evicted
     protected: frozenset[bytes] = frozenset()  # except those with these tree keys
     evicted: Sequence[_StoredVersion] = ()
-    # The protected versions that take space, if the disk stays short of it.
+    # The protected versions that occupy space, if the disk is still low on space.
     blocking: Sequence[_StoredVersion] = ()
 
 
@@ -182,7 +183,10 @@ def _measure(
 
 
 def _cutoff(versions: Sequence[_StoredVersion], budget: int) -> int:
-    """Return the hour from which on the versions, the latest first, fit into ``budget`` bytes."""
+    """Return the earliest full hour whose later versions fit into ``budget`` bytes.
+
+    ``versions`` is sorted newest first.
+    """
     for one in versions:
         budget -= one.size
         if budget < 0:
@@ -218,7 +222,7 @@ _REPORT: Final = Note(CARE, "eviction", as_json(_Report))
 
 
 def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> None:
-    """Log and store what a collection has really evicted, and what it protected. Blocking."""
+    """Log and store what a collection actually evicted and what it protected. Blocking."""
     missing = repository.missing([one.chunk for one in plan.evicted])
     sizes = [one.size for one in plan.evicted if one.chunk in missing]
     report = before = _REPORT.read(repository) or _Report()
@@ -237,7 +241,7 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
 
 
 def describe(repository: Repository, now_ms: int) -> str | None:
-    """Return what a lack of space has done to old versions lately; None for nothing. Blocking."""
+    """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
     room = repository.store.room
     is_full = room.spare() < room.total() // _FREE_PART

@@ -27,7 +27,7 @@ _BATCH: Final = 500
 
 
 def is_ahead(repository: Repository, wall: WallClock) -> bool:
-    """Whether there may be versions from the future. Blocking."""
+    """Whether versions with future stamps may exist. Blocking."""
     now_ms = wall.now_ms()
     if now_ms < hlc.EARLIEST_MS:
         return False  # after a power cut the clocks of all nodes may be years behind
@@ -38,10 +38,11 @@ def is_ahead(repository: Repository, wall: WallClock) -> bool:
 def rewrite_future_versions(
     repository: Repository, wall: WallClock, node: int | None = None
 ) -> int:
-    """Replace all versions from the future; return their number. Blocking, durable on return.
+    """Replace all versions with future stamps, and return their number.
 
-    Other nodes have to agree with ``wall``: a wrong clock would replace correct versions. With
-    ``node``, only the versions that this node wrote are replaced.
+    Other nodes must agree with ``wall``, because a wrong clock would replace correct versions. If
+    ``node`` is given, only the versions written by that node are replaced. Blocking; durable on
+    return.
     """
     now_ms = wall.now_ms()
     count = 0
@@ -65,7 +66,7 @@ def _again(keys: list[bytes], node: int | None, draft: Draft) -> int:
     for key in keys:
         entry = draft.entry(key)
         versions = () if entry is None else entry.versions
-        # In the order of their rank, so that the winner stays the winner.
+        # Rewrite in rank order, so that the winning version does not change.
         for version in sorted(versions, key=lambda version: version.rank):
             if _is_meant(version, draft.now_ms, node):
                 draft.write(from_key(key), state_of(version), version.context)

@@ -34,7 +34,7 @@ _sixteen = struct.Struct(">16Q").unpack
 
 
 class Marking:
-    """The nodes and chunks marked so far. One thread at a time may use it."""
+    """The nodes and chunks marked so far. Not thread-safe."""
 
     def __init__(  # noqa: PLR0913
         self,
@@ -93,7 +93,7 @@ class Marking:
         return True
 
     def miss(self, name: str) -> None:
-        """Record as damage that the root of a tree is missing which was complete before."""
+        """Record as damage that a previously complete tree has lost its root."""
         self.damage = self.damage or f"{name} is not whole here: its root is missing"
 
     def _add_tree(self, root: bytes, tolerant: str | None) -> None:
@@ -131,7 +131,7 @@ class Marking:
                 else:
                     self._add_content(version.content)
             except CorruptError as error:
-                # The chunks of a deleted file need not be here, so this is no damage.
+                # The chunks of a deleted file may be absent, so this does not count as damage.
                 if not version.deleted:
                     self.damage = self.damage or f"a file is damaged: {error.message}"
 
@@ -146,11 +146,11 @@ class Marking:
                     continue
                 waiting.append((depth - 1, check_piece(self._reader.piece(name), size)))
                 read.add(piece)
-        # Not before: a missing piece ends the loop while chunks below the others are unmarked.
+        # Update only now: a missing piece ends the loop while other pieces' chunks are unmarked.
         self._pieces |= read
 
     def _add_elsewhere(self, key: bytes, content: Content) -> None:
-        """Mark the manifest of a file of other nodes, and those of its chunks that are here."""
+        """Mark the manifest and the locally stored chunks of a file placed on other nodes."""
         marks = self.released if self._files.has(key_of_path(key), content.hash) else self.chunks
         waiting = [(content.depth, content.refs)]
         while waiting:
@@ -165,7 +165,8 @@ class Marking:
                 try:
                     below = check_piece(self._reader.piece(name), size)
                 except LostChunkError:
-                    # Without a manifest here, there are no chunks either, unless it was damaged.
+                    # If the manifest is absent, so are the chunks, unless the manifest was
+                    # damaged.
                     if LOST.at(name.hex()).read(self._store) is not None:
                         raise
                 else:
@@ -173,7 +174,7 @@ class Marking:
 
 
 def stored_node(store: Store, name: bytes) -> Node:
-    """Read a tree node past all caches. Raises `CorruptError` if it is missing or damaged."""
+    """Read a tree node, bypassing all caches. Raises `CorruptError` if missing or damaged."""
     return decode_node(checked(name, store.node(name)))
 
 
@@ -186,10 +187,11 @@ class BloomFilter:
     """
 
     def __init__(self, expected: int, salt: int, *, is_fine: bool = False) -> None:
-        """Start empty.
+        """Create an empty filter.
 
-        More ids than ``expected`` cause more false positives; ``salt`` (0 to 2**64 - 1) decides
-        which. One that ``is_fine`` takes four times the memory, and has one in 30 billion.
+        Adding more ids than ``expected`` raises the false positive rate. ``salt`` (0 to 2**64 - 1)
+        determines which ids are false positives. With ``is_fine``, the filter uses four times the
+        memory and has a false positive rate of one in 30 billion.
         """
         self._words = _more_words if is_fine else _words
         # With an odd size, the salt changes every remainder.

@@ -43,7 +43,7 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire.purges import BYTES_DEFERRED
 
 HELP_MS: Final = 60_000
-"""How long the other nodes leave the snapshots to the one where the path was purged."""
+"""How long other nodes wait for the originating node to rewrite the snapshots."""
 _BATCH: Final = 1000
 _DELETIONS: Final = "the deletions have not all arrived there"
 _FORGETTING: Final = "its past is being removed"
@@ -54,16 +54,16 @@ Record: TypeAlias = Snapshot | Fork
 
 
 class _Found(NamedTuple):
-    """What is still here of something that was purged."""
+    """The data of a purged path that remains on this node."""
 
-    past: Sequence[Trace]  # what is kept of its past
-    deleted: Sequence[bytes]  # keys at which somebody deleted it who had not heard of the purge
-    records: Sequence[Record]  # snapshots and forks that have it
-    awaited: str  # what this node has to wait for; empty for nothing
+    past: Sequence[Trace]  # its retained history
+    deleted: Sequence[bytes]  # keys deleted by a client that was unaware of the purge
+    records: Sequence[Record]  # snapshots and forks that contain the path
+    awaited: str  # what this node is waiting for; empty if nothing
 
 
 class Purging:
-    """The part of one node in all purges. Blocking; used by one thread at a time."""
+    """Performs one node's share of all purges. Blocking and not thread-safe."""
 
     def __init__(
         self,
@@ -73,9 +73,10 @@ class Purging:
         forget_texts: Callable[[], None],
         passes_from: Callable[[int, TreePath], bool] = lambda _node, _path: True,
     ) -> None:
-        """``forget_texts`` removes the search's index, which may have texts of purged files.
+        """``forget_texts`` removes the search index, which may contain text of purged files.
 
-        ``passes_from`` tells whether link filters let a path pass from a node to this one.
+        ``passes_from`` returns whether peer connection filters let a path replicate from a node to
+        this node.
         """
         self._passes_from = passes_from
         self._repository = repository
@@ -85,15 +86,15 @@ class Purging:
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
         self._open = FollowedRecords(repository, PURGES, self._read_open, nothing, also=(MEMBERS,))
-        # Purges, and the trees of snapshots and forks that have nothing of them.
+        # Pairs of a purge and the trees of a snapshot or fork that contain none of its data.
         self._clean: set[tuple[str, tuple[bytes, bytes]]] = set()
-        # Trees that were not all here.
+        # Trees that were incomplete on this node.
         self._awaited: set[tuple[bytes, bytes]] = set()
 
     def carry_out(self) -> bool:
-        """Do what can be done now; return whether there is nothing left for this node.
+        """Perform all currently possible work, and return whether this node is finished.
 
-        Raises `UnavailableError` if the bytes cannot go now; try again after a while.
+        Raises `UnavailableError` if the content cannot be removed yet; retry later.
         """
         purges = self._open.now()
         if not purges:
@@ -101,7 +102,7 @@ class Purging:
         with self._repository.view() as view:
             snapshots, forks = read_every(view, self._repository.read)
         records: list[Record] = [*snapshots, *forks]
-        # Files of a tree may have come here before it was written anew.
+        # Files of a tree may have been fetched before the tree was rewritten.
         has_missed = not self._awaited <= {record.trees for record in records}
         self._awaited.clear()
         due: list[Purge] = []
@@ -113,7 +114,7 @@ class Purging:
                 self._remove(purge, found)
                 is_done = False
             elif found.awaited:
-                # Most snapshots that others make later have nothing of it.
+                # Most snapshots that other nodes create later do not contain the purged path.
                 self._say(purge, "" if was_done else found.awaited)
                 is_done = False
             elif not was_done:
@@ -121,7 +122,7 @@ class Purging:
         return self._collect(due) and is_done
 
     def _read_open(self) -> Sequence[Purge]:
-        """Return the purges that some member has not done yet."""
+        """Return the purges that at least one member has not completed."""
         members = Members(self._repository).all().values()
         nodes = {self._node, *(one.node_id for one in members if not one.is_removed)}
         with self._repository.view() as view:
@@ -132,8 +133,9 @@ class Purging:
         past: list[Trace] = []
         deleted: list[bytes] = []
         awaited = ""
-        # The deletions were written before the record. Once this node knows that, what is live is
-        # new to who purged the path, though it may be older than something else seen there.
+        # The deletions were written before the purge record. Once this node has them, any live
+        # version was unknown to the purging node, even if it is older than another version seen
+        # there.
         written, known = purge.written, self._repository.known()
         has_deletions = known.get(written.incarnation, 0) >= written.n
         with self._repository.view() as view:
@@ -185,7 +187,7 @@ class Purging:
     def _remove(self, purge: Purge, found: _Found) -> None:
         age_ms = self._wall.now_ms() - purge.written.updated
         rewrites = purge.written.node == self._node or age_ms >= HELP_MS
-        # First, so that this node does not count as done until its bytes are collected again.
+        # Report first, so that this node is not done until it has collected garbage again.
         self._say(purge, _REWRITING if found.records else _FORGETTING)
         for at in range(0, len(found.past), _BATCH):
             self._repository.forget(found.past[at : at + _BATCH]).result()
@@ -200,11 +202,11 @@ class Purging:
                 )
 
     def _collect(self, due: Sequence[Purge]) -> bool:
-        """Collect the bytes of purged files; return False if some have to stay for now."""
+        """Remove the content of purged files; return False if some must remain for now."""
         if not due:
             return True
         if self._repository.placement.is_limited:
-            # What this node took for garbage a moment ago still counts as touched.
+            # Chunks that only recently became garbage on this node still count as touched.
             before = self._wall.now_ms() - GRACE_MS
             spared = [
                 purge
@@ -217,7 +219,8 @@ class Purging:
             if spared:
                 return False
         for purge in due:
-            # This commit is also the first that needs none of the tree nodes with their hashes.
+            # This is also the first commit that needs none of the tree nodes with the purged
+            # hashes.
             self._say(purge, _COLLECTING)
         held_back = self._collector.run(at_once=True).held_back
         if held_back is None:

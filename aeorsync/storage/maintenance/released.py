@@ -1,12 +1,12 @@
-"""Lists the files whose bytes may go from this node, since other nodes keep them.
+"""Lists the files whose content this node may drop because other nodes store it.
 
-Where a folder limits its copies, this node may have content that belongs on other nodes: it was
-written here, or the placement has changed. `cluster.placement` asks the holders of each such file.
-Only what enough of them have confirmed is *released*, for one garbage collection.
+If a folder limits its copies, this node may hold content that belongs on other nodes, because it
+was written here or the placement has changed. `cluster.placement` queries the holders of each such
+file. A file is *released*, for one garbage collection, only when enough holders have confirmed it.
 
-The store has the permit of the one release that is valid (`storage.store.base.PERMIT`), and drops
-released content only in a transaction that finds it there. Once somebody has removed it, nothing
-more is dropped, not even by another process of this node that stood still meanwhile.
+The store holds the permit of the single valid release (`storage.store.base.PERMIT`). It drops
+released content only in a transaction that finds this permit. Once the permit is removed, nothing
+more is dropped, even by another process of this node that was suspended in the meantime.
 """
 
 from collections.abc import Callable, Iterable
@@ -15,17 +15,17 @@ from typing import Final
 from aeorsync.core.hashing import content_hash
 
 MAX_RELEASED: Final = 500_000
-"""Files that one garbage collection drops at most; the others go with the next."""
+"""Maximum number of files dropped per garbage collection. The rest wait for the next."""
 _BYTES: Final = 16
 
 
 def mark_of(key: bytes, whole: bytes) -> bytes:
-    """Return what names the content with a hash at the path with a tree key."""
+    """Return an identifier for the pair of a tree key and a content hash."""
     return content_hash(whole + key)[:_BYTES]
 
 
 class Released:
-    """The files that one garbage collection may drop. Safe from any thread."""
+    """The files that one garbage collection may drop. Thread-safe."""
 
     def __init__(
         self,
@@ -34,12 +34,12 @@ class Released:
         is_fresh: Callable[[], bool] = lambda: True,
         permit: bytes = b"",
     ) -> None:
-        """Begin with the files that may be released; see `mark_of`.
+        """Start with the candidate files; see `mark_of`.
 
-        ``placement`` is `Keeping.digest` of when it was found out which nodes keep them;
-        ``is_fresh`` says whether what those nodes said may still be relied on.
+        ``placement`` is the `Keeping.digest` from when their holders were determined. ``is_fresh``
+        returns whether the holders' confirmations are still valid.
         """
-        # What the store has as `PERMIT` while this release is valid; empty if it needs none.
+        # The store's `PERMIT` value while this release is valid; empty if no permit is needed.
         self.permit = permit
         self._marks = frozenset(marks)
         self._placement = placement
@@ -53,13 +53,13 @@ class Released:
         return mark_of(key, whole) in self._marks
 
     def narrow(self, marks: Iterable[bytes]) -> None:
-        """Keep only those that are also among ``marks``, before anything is dropped."""
+        """Restrict the release to ``marks``. Call this before anything is dropped."""
         self._marks = self._marks.intersection(marks)
 
     def holds_for(self, placement: str) -> bool:
-        """Whether what other nodes said may still be relied on."""
+        """Whether the confirmations of other nodes are still valid for this placement."""
         return not self._marks or (placement == self._placement and self._is_fresh())
 
 
 NOTHING: Final = Released()
-"""Every collection without a release uses this one."""
+"""The empty release, shared by all collections that release no files."""

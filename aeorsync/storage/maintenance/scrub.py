@@ -1,10 +1,10 @@
-"""Searches for damaged chunks and tree nodes while the node goes on serving.
+"""Searches for damaged chunks and tree nodes while the node continues to serve requests.
 
-It reads each one and checks it against its id. It quarantines a damaged chunk, so that the repair
-loop fetches it from a peer. It only counts damaged tree nodes; a repair with peers replaces them.
-Then it looks which chunks the files of the present need and the node does not have, whoever lost
-them and when. It keeps no view open for long. `storage.maintenance.verify` checks more, but needs
-a node that is stopped.
+The scrub reads each chunk and tree node and checks it against its id. A damaged chunk is
+quarantined, so that the repair loop fetches it from a peer. Damaged tree nodes are only counted; a
+repair with peers replaces them. The scrub then finds the chunks that current files need but the
+node lacks, regardless of how they were lost. No view stays open for long.
+`storage.maintenance.verify` checks more, but requires a stopped node.
 """
 
 from collections.abc import Callable
@@ -27,13 +27,12 @@ _PLACES = 100_000
 
 @dataclass(slots=True)
 class Scrubbed:
-    """What was checked, and the damage found."""
+    """The result of a scrub: the amounts checked and the damage found."""
 
     chunks: int = 0
     chunk_bytes: int = 0  # stored bytes of these chunks
     nodes: int = 0
-    # Ids of damaged chunks, which are quarantined now, and of those that files need and that are
-    # not here.
+    # Ids of damaged chunks, which are now quarantined, and of missing chunks that files need.
     damaged_chunks: list[bytes] = field(default_factory=list)
     damaged_nodes: int = 0  # number of tree nodes that do not match their id
     # The first `MAX_FILES` files that cannot be read, with their chunks among these.
@@ -52,7 +51,7 @@ def scrub(
     found = Scrubbed()
     total = repository.store.sizes().chunks
     after = BEFORE_ALL
-    # Who moves a chunk to another pack meanwhile has checked it (`storage.store.compaction`).
+    # A chunk moved to another pack meanwhile was checked by `storage.store.compaction`.
     while places := repository.store.places(after, _PLACES):
         after = places[-1]
         for _, _, name, stored in places:
@@ -94,9 +93,9 @@ def _scrub_nodes(
 def _look_at_files(
     repository: Repository, found: Scrubbed, progress: Progress, check: Callable[[], None]
 ) -> None:
-    """Find the chunks that files of the present need, and that are not here.
+    """Find the missing chunks that current files need.
 
-    All that are here have just been read.
+    All chunks that are present have just been read.
     """
     lost, start, done = set(found.damaged_chunks), b"", 0
     while True:
@@ -125,7 +124,7 @@ def _look_at_files(
 
 
 def _needed(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
-    """Return the chunks that have to be here for the files at a key."""
+    """Return the chunks that this node must store for the files at a key."""
     reader, needed = FileReader(PeekingSource(repository.store)), set[bytes]()
     for version in decode_entry(data).versions:
         if version.deleted or version.kind != Kind.FILE:
@@ -135,7 +134,7 @@ def _needed(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
         except LostChunkError as error:
             needed.update(error.chunks)
         except CorruptError:
-            continue  # `verify` tells of lists that break a rule
+            continue  # `verify` reports invalid chunk lists
     if repository.placement.is_limited_at(key):
         # Other nodes have the rest.
         return {name for name in needed if repository.damage.is_lost(name)}

@@ -1,10 +1,11 @@
-"""Removes the replaced versions that `core.thinning` does not keep.
+"""Removes the replaced versions that `core.thinning` does not retain.
 
-No node can bring back by them what was deleted, so each node removes them by itself. A peer that
-still has one does not give it back, since this node knows it (`cluster.pull.plan`).
+These versions cannot resurrect a deleted file, so each node removes them independently. A removed
+version is not fetched again from a peer, because this node has already seen it
+(`cluster.pull.plan`).
 
-A version that a restore replaced may be the only copy of an edit. It stays until it expires, and
-so does the restored version, which is the only record of that restore.
+A version that a restore replaced may be the only copy of an edit, so it is retained until it
+expires. The same applies to the restored version, which is the only record of that restore.
 """
 
 from collections.abc import Iterator
@@ -22,7 +23,7 @@ from aeorsync.storage.tree.snapshot_records import REPLACED, REPLACED_PATH
 from aeorsync.storage.tree.views import View
 
 BATCH: Final = 1000
-"""Versions that one commit removes."""
+"""Number of versions removed per commit."""
 
 
 class Replaced(NamedTuple):
@@ -35,7 +36,7 @@ class Replaced(NamedTuple):
 
 
 def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[Replaced]]]:
-    """Yield the key of each path that has replaced versions, and these, the oldest first."""
+    """Yield each path key that has replaced versions, with those versions, oldest first."""
     rows = view.tombstones(REPLACED_PATH, system=True)
     for folder, of_path in groupby(rows, key=lambda row: row[0].rpartition(b"\0")[0]):
         path_key, since = folder[len(REPLACED) :], 0

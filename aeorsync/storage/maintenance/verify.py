@@ -57,7 +57,7 @@ _PEEK = 16
 CURRENT = "current"
 DELETED = "deleted"
 MAX_FINDINGS = 10_000
-"""Findings that are listed; further ones are only counted."""
+"""Maximum number of findings that are listed. Further findings are only counted."""
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -72,7 +72,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True)
 class Verified:
-    """What was checked, and the problems found."""
+    """The result of a verification: the amounts checked and the problems found."""
 
     chunks: int = 0
     chunk_bytes: int = 0  # stored bytes of these chunks
@@ -351,10 +351,10 @@ class _Run:
         if last is not None and last < head.seq:
             self.found.add("feed", None, f"it ends at {last} and the head at {head.seq}")
 
-    # The end
+    # Repair and final report
 
     def finish(self, *, repair: bool) -> Verified:
-        """Repair if asked to, then report all remaining problems."""
+        """Repair if requested, then report all remaining problems."""
         if repair:
             self._repair()
         blamed = self._blamed()
@@ -388,7 +388,7 @@ class _Run:
         self._failed = [f for f in self._failed if self._problem(f.content) is not None]
         self.found.recovered += len(recovered)
         self.found.quarantined += len(self._damaged - recovered)
-        # What the index has lost before is fetched from peers like what was just found damaged.
+        # Chunks that the index lost earlier are fetched from peers, like newly found damage.
         self._store.quarantine({n for n in self._blamed() if not self._store.peek([n])})
         self._damaged = set()
 

@@ -30,7 +30,7 @@ class Timeline:
     """The known versions of one path around a point in time."""
 
     when_ms: int
-    present: list[PastVersion] = field(default_factory=list)  # the versions that were there
+    present: list[PastVersion] = field(default_factory=list)  # the versions at that time
     first_after: PastVersion | None = None  # the first one that arrived later
     replaced: PastVersion | None = None  # the last one that was replaced by then
     deleted_ms: int = 0  # when the last deletion before then was made
