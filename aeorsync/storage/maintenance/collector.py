@@ -337,7 +337,7 @@ class _Run:
         oldest = self._store.pins.oldest()
         return oldest is not None and oldest < self._began
 
-    def _may_take(self) -> bool:
+    def _may_sweep(self) -> bool:
         """In the writer thread: mark the latest changes; return whether sweeping is allowed."""
         self._catch_up()
         if self._has_old_readers():
@@ -363,7 +363,7 @@ class _Run:
 
     def _take_nodes(self, names: list[bytes]) -> int:
         """In the writer thread: sweep those nodes that are still unused."""
-        if not self._may_take():
+        if not self._may_sweep():
             return 0
         dead = self._dead_among(names)
         self._store.sweep(dead, (), 0)
@@ -388,7 +388,7 @@ class _Run:
 
     def _take_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
         """In the writer thread: sweep those chunks that are still unused."""
-        if not self._may_take():
+        if not self._may_sweep():
             return []
         dead, released = self._dead(rows), self.terms.released
         # A client that was told a released chunk exists must upload it again to commit it.
