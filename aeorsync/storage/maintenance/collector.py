@@ -250,7 +250,7 @@ class _Run:
         self._wait_for_old_readers()
         nodes = chunks = size = 0
         for names in self._dead_nodes():
-            nodes += self.repository.sweep(partial(self._take_nodes, names)).result()
+            nodes += self.repository.sweep(partial(self._sweep_nodes, names)).result()
         for dead in self._dead_chunks():
             if dead:
                 taken = self.repository.sweep(partial(self._take_chunks, dead)).result()
@@ -361,7 +361,7 @@ class _Run:
         waiting = self.repository.waiting_nodes
         return [n for n in names if n not in self._marking.nodes and n not in waiting]
 
-    def _take_nodes(self, names: list[bytes]) -> int:
+    def _sweep_nodes(self, names: list[bytes]) -> int:
         """In the writer thread: sweep those nodes that are still unused."""
         if not self._may_sweep():
             return 0
