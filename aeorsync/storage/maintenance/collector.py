@@ -253,7 +253,7 @@ class _Run:
             nodes += self.repository.sweep(partial(self._sweep_nodes, names)).result()
         for dead in self._dead_chunks():
             if dead:
-                taken = self.repository.sweep(partial(self._take_chunks, dead)).result()
+                taken = self.repository.sweep(partial(self._sweep_chunks, dead)).result()
                 chunks, size = chunks + len(taken), size + sum(row.stored for row in taken)
         self._check_stop()
         if not self.terms.garbage:
@@ -386,7 +386,7 @@ class _Run:
             if (row.touched < before or row.id in released) and row.id not in marked
         ]
 
-    def _take_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
+    def _sweep_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
         """In the writer thread: sweep those chunks that are still unused."""
         if not self._may_sweep():
             return []
