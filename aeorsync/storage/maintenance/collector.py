@@ -319,7 +319,7 @@ class _Run:
             if self._marking.add_kept(root, name):
                 del self._absent[root]
             elif root.hex() in whole:
-                self._marking.miss(name)
+                self._marking.record_missing_root(name)
             if was_sound and self._marking.damage is not None:
                 self.repository.doubt_tree(root)
 

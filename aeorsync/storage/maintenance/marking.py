@@ -92,7 +92,7 @@ class Marking:
         self._add_tree(root, name)
         return True
 
-    def miss(self, name: str) -> None:
+    def record_missing_root(self, name: str) -> None:
         """Record as damage that a previously complete tree has lost its root."""
         self.damage = self.damage or f"{name} is not whole here: its root is missing"
 
