@@ -108,7 +108,7 @@ class Purging:
         due: list[Purge] = []
         is_done = True
         for purge in purges:
-            found = self._look(purge, records)
+            found = self._find_remnants(purge, records)
             was_done = purge.left.get(self._node) == ""
             if found.past or found.deleted or found.records or has_missed:
                 self._remove(purge, found)
@@ -129,7 +129,7 @@ class Purging:
             found = read_purges(self._repository, view)
         return [one for one in found if any(one.left.get(node) != "" for node in nodes)]
 
-    def _look(self, purge: Purge, records: Sequence[Record]) -> _Found:
+    def _find_remnants(self, purge: Purge, records: Sequence[Record]) -> _Found:
         past: list[Trace] = []
         deleted: list[bytes] = []
         awaited = ""
