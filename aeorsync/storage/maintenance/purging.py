@@ -153,12 +153,12 @@ class Purging:
                     deleted.append(key)
                 elif not (has_deletions or any(one.is_purge for one in entry.versions)):
                     awaited = _DELETIONS
-            stale, awaited_trees = self._look_at_records(
+            stale, awaited_trees = self._find_stale_records(
                 scope, records, has_deletions=has_deletions
             )
         return _Found(past, deleted, stale, awaited_trees or awaited)
 
-    def _look_at_records(
+    def _find_stale_records(
         self, scope: PurgeScope, records: Sequence[Record], *, has_deletions: bool
     ) -> tuple[list[Record], str]:
         """Return the snapshots and forks to rewrite, and what this node has to wait for."""
