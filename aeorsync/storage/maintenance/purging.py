@@ -115,7 +115,7 @@ class Purging:
                 is_done = False
             elif found.awaited:
                 # Most snapshots that other nodes create later do not contain the purged path.
-                self._say(purge, "" if was_done else found.awaited)
+                self._report_status(purge, "" if was_done else found.awaited)
                 is_done = False
             elif not was_done:
                 due.append(purge)
@@ -188,7 +188,7 @@ class Purging:
         age_ms = self._wall.now_ms() - purge.written.updated
         rewrites = purge.written.node == self._node or age_ms >= HELP_MS
         # Report first, so that this node is not done until it has collected garbage again.
-        self._say(purge, _REWRITING if found.records else _FORGETTING)
+        self._report_status(purge, _REWRITING if found.records else _FORGETTING)
         for at in range(0, len(found.past), _BATCH):
             self._repository.forget(found.past[at : at + _BATCH]).result()
         for at in range(0, len(found.deleted), _BATCH):
@@ -215,13 +215,13 @@ class Purging:
                 or purge.said_ms[self._node] >= before
             ]
             for purge in spared:
-                self._say(purge, BYTES_DEFERRED)
+                self._report_status(purge, BYTES_DEFERRED)
             if spared:
                 return False
         for purge in due:
             # This is also the first commit that needs none of the tree nodes with the purged
             # hashes.
-            self._say(purge, _COLLECTING)
+            self._report_status(purge, _COLLECTING)
         held_back = self._collector.run(at_once=True).held_back
         if held_back is None:
             self._forget_texts()
@@ -231,6 +231,6 @@ class Purging:
             raise UnavailableError(held_back)
         return True
 
-    def _say(self, purge: Purge, left: str) -> None:
+    def _report_status(self, purge: Purge, left: str) -> None:
         if purge.left.get(self._node) != left:
             say_left(self._repository, purge, left)
