@@ -106,7 +106,7 @@ def verify(
     """
     with repository.view() as view:
         run = _Run(repository, view, progress)
-        run.look_at_chunks()
+        run.check_chunks()
         run.look_at_trees()
         run.look_at_records(repair=repair)
         return run.finish(repair=repair)
@@ -143,7 +143,7 @@ class _Run:
 
     # Chunks
 
-    def look_at_chunks(self) -> None:
+    def check_chunks(self) -> None:
         """Check every chunk against its id."""
         total, after = self._store.sizes().chunks, BEFORE_ALL
         while places := self._store.places(after, _PLACES):
