@@ -107,7 +107,7 @@ def verify(
     with repository.view() as view:
         run = _Run(repository, view, progress)
         run.check_chunks()
-        run.look_at_trees()
+        run.check_trees()
         run.look_at_records(repair=repair)
         return run.finish(repair=repair)
 
@@ -159,7 +159,7 @@ class _Run:
 
     # Trees
 
-    def look_at_trees(self) -> None:
+    def check_trees(self) -> None:
         """Check every tree, and every file in it."""
         head = self._view.head
         after = b""
