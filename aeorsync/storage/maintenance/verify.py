@@ -108,7 +108,7 @@ def verify(
         run = _Run(repository, view, progress)
         run.check_chunks()
         run.check_trees()
-        run.look_at_records(repair=repair)
+        run.check_records(repair=repair)
         return run.finish(repair=repair)
 
 
@@ -337,7 +337,7 @@ class _Run:
 
     # Records
 
-    def look_at_records(self, *, repair: bool) -> None:
+    def check_records(self, *, repair: bool) -> None:
         """Check the rows of the database, and the feed against the head."""
         for kind, text in self._store.problems(repair=repair):
             self.found.add(kind, None, text)
