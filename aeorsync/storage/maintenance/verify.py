@@ -176,14 +176,14 @@ class _Run:
             self._check(key, data, DELETED, is_grave=True)
         self._was_hidden = self._hides_snapshots
         if not self._was_hidden:
-            self._look_at_snapshots()
+            self._check_snapshots()
 
     @property
     def _hides_snapshots(self) -> bool:
         """Whether the record of a snapshot cannot be read, so that the list is incomplete."""
         return any(failed.path.startswith(SNAPSHOTS) for failed in self._failed)
 
-    def _look_at_snapshots(self) -> None:
+    def _check_snapshots(self) -> None:
         try:
             trees = kept_trees(self._repository)
         except CorruptError as error:
@@ -359,7 +359,7 @@ class _Run:
             self._repair()
         blamed = self._blamed()
         if self._was_hidden and not self._hides_snapshots:
-            self._look_at_snapshots()
+            self._check_snapshots()
             if repair:
                 self._repair()
         elif self._was_hidden:
