@@ -200,7 +200,7 @@ class _Run:
             if self._absent and kept.name not in self.found.awaited:
                 self.found.awaited.append(kept.name)
         self._absent = None
-        self._look_at_other_nodes()
+        self._check_unreferenced_nodes()
 
     def _may_be_absent(self, kept: KeptTree) -> bool:
         """Whether another node made a tree, and it was never complete here."""
@@ -243,7 +243,7 @@ class _Run:
         except CorruptError as error:
             return None, error.message
 
-    def _look_at_other_nodes(self) -> None:
+    def _check_unreferenced_nodes(self) -> None:
         """Check the nodes that belong to no tree against their ids; they may be garbage."""
         after = b""
         while names := self._store.node_names(after, _PAGE):
