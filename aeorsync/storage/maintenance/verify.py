@@ -357,7 +357,7 @@ class _Run:
         """Repair if requested, then report all remaining problems."""
         if repair:
             self._repair()
-        blamed = self._blamed()
+        blamed = self._chunks_of_failed_files()
         if self._was_hidden and not self._hides_snapshots:
             self._check_snapshots()
             if repair:
@@ -373,23 +373,23 @@ class _Run:
             self.found.add("chunk", None, f"chunk {name.hex()} is damaged; no file needs it")
         return self.found
 
-    def _blamed(self) -> set[bytes]:
+    def _chunks_of_failed_files(self) -> set[bytes]:
         """Return the ids of all chunks of the unreadable files, as far as they are known."""
         return {name for failed in self._failed for name in self._needed(failed.content)}
 
     def _repair(self) -> None:
         self._store.quarantine(self._damaged)
-        wanted = self._damaged | self._blamed()
+        wanted = self._damaged | self._chunks_of_failed_files()
         recovered: set[bytes] = set()
         while found := self._store.recover({n for n in wanted if not self._store.peek([n])}):
             recovered |= found
             # A recovered manifest piece may list further chunks to recover.
-            wanted = self._blamed()
+            wanted = self._chunks_of_failed_files()
         self._failed = [f for f in self._failed if self._problem(f.content) is not None]
         self.found.recovered += len(recovered)
         self.found.quarantined += len(self._damaged - recovered)
         # Chunks that the index lost earlier are fetched from peers, like newly found damage.
-        self._store.quarantine({n for n in self._blamed() if not self._store.peek([n])})
+        self._store.quarantine({n for n in self._chunks_of_failed_files() if not self._store.peek([n])})
         self._damaged = set()
 
 
