@@ -30,7 +30,7 @@ from aeorsync.storage.records.purges import (
     read_purges,
 )
 from aeorsync.storage.snapshots.earlier_paths import earlier_paths
-from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgeScope, survey
+from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgeSurvey, survey
 from aeorsync.wire.conflicts import Author
 
 SILENT_MS: Final = 60_000
@@ -205,7 +205,7 @@ def _unpurged(node: Node, path: TreePath) -> list[UnpurgedPath]:
 
 
 def _purged(
-    path: TreePath, found: PurgeScope, earlier: list[UnpurgedPath], name: str | None
+    path: TreePath, found: PurgeSurvey, earlier: list[UnpurgedPath], name: str | None
 ) -> PurgedReply:
     return PurgedReply(
         id=name,
