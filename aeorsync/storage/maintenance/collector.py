@@ -166,7 +166,7 @@ class Collector:
             plan = NO_EVICTION
             if since != NEVER_MS:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
-            terms = _Terms(before, garbage, since, plan, released, backup_days)
+            terms = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
             run = _Run(self._repository, terms, self._is_stopped, progress, check, self._give_up)
             if dry_run:
                 return run.look()
@@ -184,7 +184,7 @@ class Collector:
 
 
 @dataclass(frozen=True, slots=True)
-class _Terms:
+class _GarbageCriteria:
     """The criteria for garbage in one collection."""
 
     before: int  # chunks touched at or after this time stay; milliseconds since the Unix epoch
@@ -201,7 +201,7 @@ class _Run:
     """One collection. It ends when ``stopped`` is set, or ``check`` raises."""
 
     repository: Repository
-    terms: _Terms
+    terms: _GarbageCriteria
     stopped: threading.Event
     progress: Progress
     check: Callable[[], None]
