@@ -45,7 +45,7 @@ from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
     EvictionPlan,
     KeptSince,
-    note_kept,
+    record_cutoffs,
     plan_eviction,
     record_eviction,
 )
@@ -171,7 +171,7 @@ class Collector:
             if dry_run:
                 return run.look()
             kept = KeptSince(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
-            note_kept(self._repository, kept)
+            record_cutoffs(self._repository, kept)
             room.is_pressed = False
             try:
                 found = run.collect()

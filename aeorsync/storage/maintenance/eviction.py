@@ -69,7 +69,7 @@ def kept_since(repository: Repository) -> KeptSince:
     return KeptSince(_DELETED.read(repository) or 0, _REPLACED.read(repository) or 0)
 
 
-def note_kept(repository: Repository, now: KeptSince) -> None:
+def record_cutoffs(repository: Repository, now: KeptSince) -> None:
     """Record the cutoff times of a garbage collection before it removes anything."""
     before = kept_since(repository)
     if now.deleted > before.deleted:
