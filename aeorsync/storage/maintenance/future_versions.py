@@ -49,7 +49,7 @@ def rewrite_future_versions(
     with repository.view() as view:
         found = _ahead(view, now_ms, node)
         while keys := list(islice(found, _BATCH)):
-            count += repository.commit(partial(_again, keys, node)).result()
+            count += repository.commit(partial(_rewrite_versions, keys, node)).result()
     if node is None:
         AHEAD.remove(repository)
     return count
@@ -61,7 +61,7 @@ def _ahead(view: View, now_ms: int, node: int | None) -> Iterator[bytes]:
             yield key
 
 
-def _again(keys: list[bytes], node: int | None, draft: Draft) -> int:
+def _rewrite_versions(keys: list[bytes], node: int | None, draft: Draft) -> int:
     count = 0
     for key in keys:
         entry = draft.entry(key)
