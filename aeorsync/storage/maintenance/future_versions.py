@@ -57,7 +57,7 @@ def rewrite_future_versions(
 
 def _ahead(view: View, now_ms: int, node: int | None) -> Iterator[bytes]:
     for key, data in chain(view.walk(system=True), view.tombstones(system=True)):
-        if any(_is_meant(version, now_ms, node) for version in decode_entry(data).versions):
+        if any(_needs_rewrite(version, now_ms, node) for version in decode_entry(data).versions):
             yield key
 
 
@@ -68,12 +68,12 @@ def _rewrite_versions(keys: list[bytes], node: int | None, draft: Draft) -> int:
         versions = () if entry is None else entry.versions
         # Rewrite in rank order, so that the winning version does not change.
         for version in sorted(versions, key=lambda version: version.rank):
-            if _is_meant(version, draft.now_ms, node):
+            if _needs_rewrite(version, draft.now_ms, node):
                 draft.write(from_key(key), state_of(version), version.context)
                 count += 1
     return count
 
 
-def _is_meant(version: Version, now_ms: int, node: int | None) -> bool:
+def _needs_rewrite(version: Version, now_ms: int, node: int | None) -> bool:
     is_ahead = hlc.is_too_far_ahead(version.stamp, now_ms)
     return is_ahead and node in {None, version.node}
