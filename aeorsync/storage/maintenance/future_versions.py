@@ -47,7 +47,7 @@ def rewrite_future_versions(
     now_ms = wall.now_ms()
     count = 0
     with repository.view() as view:
-        found = _ahead(view, now_ms, node)
+        found = _keys_with_future_versions(view, now_ms, node)
         while keys := list(islice(found, _BATCH)):
             count += repository.commit(partial(_rewrite_versions, keys, node)).result()
     if node is None:
@@ -55,7 +55,7 @@ def rewrite_future_versions(
     return count
 
 
-def _ahead(view: View, now_ms: int, node: int | None) -> Iterator[bytes]:
+def _keys_with_future_versions(view: View, now_ms: int, node: int | None) -> Iterator[bytes]:
     for key, data in chain(view.walk(system=True), view.tombstones(system=True)):
         if any(_needs_rewrite(version, now_ms, node) for version in decode_entry(data).versions):
             yield key
