@@ -53,7 +53,7 @@ _COLLECTING: Final = "its bytes are being removed"
 Record: TypeAlias = Snapshot | Fork
 
 
-class _Found(NamedTuple):
+class _Remnants(NamedTuple):
     """The data of a purged path that remains on this node."""
 
     past: Sequence[Trace]  # its retained history
@@ -129,7 +129,7 @@ class Purging:
             found = read_purges(self._repository, view)
         return [one for one in found if any(one.left.get(node) != "" for node in nodes)]
 
-    def _find_remnants(self, purge: Purge, records: Sequence[Record]) -> _Found:
+    def _find_remnants(self, purge: Purge, records: Sequence[Record]) -> _Remnants:
         past: list[Trace] = []
         deleted: list[bytes] = []
         awaited = ""
@@ -156,7 +156,7 @@ class Purging:
             stale, awaited_trees = self._find_stale_records(
                 scope, records, has_deletions=has_deletions
             )
-        return _Found(past, deleted, stale, awaited_trees or awaited)
+        return _Remnants(past, deleted, stale, awaited_trees or awaited)
 
     def _find_stale_records(
         self, scope: PurgeScope, records: Sequence[Record], *, has_deletions: bool
@@ -184,7 +184,7 @@ class Purging:
     def _scope(self, purge: Purge, view: View) -> PurgeScope:
         return PurgeScope(purge, view, partial(self._passes_from, purge.written.node))
 
-    def _remove(self, purge: Purge, found: _Found) -> None:
+    def _remove(self, purge: Purge, found: _Remnants) -> None:
         age_ms = self._wall.now_ms() - purge.written.updated
         rewrites = purge.written.node == self._node or age_ms >= HELP_MS
         # Report first, so that this node is not done until it has collected garbage again.
