@@ -68,7 +68,7 @@ def scrub(
                 progress("chunks", found.chunks, max(total, found.chunks))
     progress("chunks", found.chunks, max(total, found.chunks))
     _scrub_nodes(repository, found, progress, check)
-    _look_at_files(repository, found, progress, check)
+    _find_missing_chunks(repository, found, progress, check)
     return found
 
 
@@ -90,7 +90,7 @@ def _scrub_nodes(
         progress("nodes", found.nodes, 0)
 
 
-def _look_at_files(
+def _find_missing_chunks(
     repository: Repository, found: Scrubbed, progress: Progress, check: Callable[[], None]
 ) -> None:
     """Find the missing chunks that current files need.
