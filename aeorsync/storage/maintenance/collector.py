@@ -45,8 +45,8 @@ from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
     EvictionPlan,
     KeptSince,
-    record_cutoffs,
     plan_eviction,
+    record_cutoffs,
     record_eviction,
 )
 from aeorsync.storage.maintenance.marking import Marking

@@ -219,7 +219,7 @@ class _Run:
                 problem = node_problem(place, node)
             if problem is not None or node is None:
                 path = None if place.last is None else format_tree_key(place.last)
-                self.found.add("node", path, f"{_lost(place)}: {problem}", where)
+                self.found.add("node", path, f"{_describe_range(place)}: {problem}", where)
             if node is None:
                 continue
             if node.level:
@@ -389,11 +389,13 @@ class _Run:
         self.found.recovered += len(recovered)
         self.found.quarantined += len(self._damaged - recovered)
         # Chunks that the index lost earlier are fetched from peers, like newly found damage.
-        self._store.quarantine({n for n in self._chunks_of_failed_files() if not self._store.peek([n])})
+        self._store.quarantine(
+            {n for n in self._chunks_of_failed_files() if not self._store.peek([n])}
+        )
         self._damaged = set()
 
 
-def _lost(place: TreePosition) -> str:
+def _describe_range(place: TreePosition) -> str:
     if place.last is None:
         return "the whole tree"
     first = (
