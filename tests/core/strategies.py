@@ -1,4 +1,4 @@
-"""Small pools, so that collisions happen: the bugs are in the collisions."""
+"""Generates versions from small value pools, because bugs show up in collisions."""
 
 from functools import cache
 from random import Random

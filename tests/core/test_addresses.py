@@ -1,4 +1,4 @@
-"""Addresses of nodes: one spelling each, and what leads from one to another."""
+"""Normalization and conversion of node addresses."""
 
 import pytest
 from hypothesis import given

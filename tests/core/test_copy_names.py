@@ -1,4 +1,4 @@
-"""How conflict copies are called."""
+"""Names of conflict copies."""
 
 import re
 
@@ -38,7 +38,7 @@ names = st.text(
 def test_a_copy_is_named_for_the_version_it_shows(name: str, expected: str) -> None:
     first, other = (copy_name(name, version, WHEN) for version in ("7.1", "7.2"))
     assert re.sub("conflict [0-9a-f]{6} ", "conflict ID ", first) == expected
-    # Two of one second have names of their own, whichever a folder hears of first.
+    # Two versions from the same second get distinct names, in whichever order they arrive.
     assert first != other
     assert original_of(first) == original_of(name) == name
 

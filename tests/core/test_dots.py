@@ -1,4 +1,4 @@
-"""The name of a version says who wrote it, and nodes that do not know that lose nothing."""
+"""A dot encodes the author of a version and stays compatible with older nodes."""
 
 from itertools import product
 from uuid import UUID
@@ -18,7 +18,7 @@ def test_numbers_ascend_keep_their_authors_and_betray_a_copy_of_the_database(
     later = dots.next_number(own, b)
     assert 0 < dots.next_number(0, a) < own < later
     assert (dots.author(own), dots.author(later)) == (a, b)
-    assert dots.is_ahead(dots.next_number(1 << 32, b), own) == (a != b)  # it was never given out
+    assert dots.is_ahead(dots.next_number(1 << 32, b), own) == (a != b)  # never issued
     assert (dots.is_ahead(later, own), dots.is_ahead(1 << 32, own)) == (True, False)
 
 

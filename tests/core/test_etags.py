@@ -1,4 +1,4 @@
-"""A seal says what was sealed, to whoever has the secret, for the one path; nothing else does."""
+"""An ETag yields its vector only with the right secret and path."""
 
 import base64
 import string
@@ -62,12 +62,12 @@ def test_a_file_that_was_written_after_each_of_300_starts_has_an_etag_but_there_
 
 
 def _forge(body: bytes) -> str:
-    """Seal bytes that are no vector, with the right secret."""
+    """Build an ETag from arbitrary bytes, with the right secret."""
     tag = blake3(PATH.encode() + b"\0" + body, key=SECRET).digest(8)
     return base64.urlsafe_b64encode(body + tag).rstrip(b"=").decode()
 
 
 def test_the_seal_is_that_of_the_format() -> None:
-    # Every node of a cluster, also one of another version, reads the seals of the others.
+    # Nodes of every release must be able to read each other's ETags.
     body = msgspec.msgpack.encode([[1, 2], [2**64 - 1, 7]])
     assert make_etag(SECRET, PATH, ((1, 2), (2**64 - 1, 7))) == _forge(body)

@@ -1,6 +1,6 @@
-"""The table of the wire, a slow and obvious matcher beside ours, and hostile patterns.
+"""Glob matching against the protocol table, a reference matcher and hostile patterns.
 
-What a link takes.
+Also covers the filters of peer connections.
 """
 
 import time
