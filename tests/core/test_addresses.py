@@ -19,7 +19,7 @@ from aeorsync.errors import BadRequestError
         ("http://host:0443", "http://host:443"),
     ],
 )
-def test_an_address_has_one_spelling(given: str, address: str) -> None:
+def test_addresses_are_normalized(given: str, address: str) -> None:
     assert parse_address(given) == address
     assert parse_address(address) == address
 
@@ -33,7 +33,7 @@ def test_an_address_has_one_spelling(given: str, address: str) -> None:
         *("http://ho st", "http://host\n", "http://host\x00", "http://" + "h" * 2048),
     ],
 )
-def test_what_is_no_base_url_is_refused(text: str) -> None:
+def test_invalid_base_url_is_rejected(text: str) -> None:
     with pytest.raises(BadRequestError):
         parse_address(text)
 
@@ -48,12 +48,12 @@ def test_any_text_is_an_address_or_refused(text: str) -> None:
         assert parse_address(address) == address
 
 
-def test_what_is_on_another_machine_is_called_by_the_address_of_that() -> None:
+def test_replace_host_keeps_scheme_and_port() -> None:
     assert replace_host("http://localhost:6830", "10.0.0.7") == "http://10.0.0.7:6830"
     assert replace_host("https://127.0.0.1", "fd00::7") == "https://[fd00::7]"
 
 
-def test_only_from_https_to_http_is_a_step_down() -> None:
+def test_only_https_to_http_is_a_downgrade() -> None:
     plain, safe = "http://b:1", "https://b:1"
     assert is_weaker(plain, safe)
     assert not is_weaker(safe, plain)
