@@ -52,7 +52,7 @@ def test_a_name_that_is_taken_gets_a_number() -> None:
 
 @settings(max_examples=30)
 @given(names, st.text(max_size=40), st.integers(-1, 1 << 62))
-def test_every_name_has_a_copy_that_is_known_again(name: str, version: str, when: int) -> None:
+def test_generated_conflict_copy_names_are_recognized(name: str, version: str, when: int) -> None:
     taken: set[str] = set()
     for _ in range(3):
         copy = copy_name(name, version, when, taken)
@@ -63,7 +63,7 @@ def test_every_name_has_a_copy_that_is_known_again(name: str, version: str, when
     assert len(taken) == 3
 
 
-def test_other_files_are_no_copies() -> None:
+def test_other_names_are_not_conflict_copies() -> None:
     assert not looks_like_copy("a (conflict of interest).txt")
     assert not looks_like_copy("a.txt")
     assert not looks_like_copy_of("b (conflict 2a3f 2026-11-21 15-04-05).txt", "a.txt")
