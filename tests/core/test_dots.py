@@ -11,7 +11,7 @@ MARKS = [0, 1, 0x1A2B3C4D, (1 << 32) - 1]
 
 
 @pytest.mark.parametrize(("a", "b"), list(product(MARKS, repeat=2)))
-def test_numbers_ascend_keep_their_authors_and_betray_a_copy_of_the_database(
+def test_numbers_increase_keep_their_author_and_reveal_a_copied_database(
     a: int, b: int
 ) -> None:
     own = dots.next_number(1 << 32, a)
@@ -22,7 +22,7 @@ def test_numbers_ascend_keep_their_authors_and_betray_a_copy_of_the_database(
     assert (dots.is_ahead(later, own), dots.is_ahead(1 << 32, own)) == (True, False)
 
 
-def test_numbers_of_older_nodes_name_nobody() -> None:
+def test_numbers_from_older_nodes_have_no_author() -> None:
     assert {dots.author(n) for n in MARKS[1:]} == {dots.NOBODY}
 
 
