@@ -19,7 +19,7 @@ VECTORS = pytest.mark.parametrize(
 
 
 @VECTORS
-def test_a_seal_is_for_its_secret_and_path_only(vector: Vector) -> None:
+def test_etag_is_valid_only_for_its_secret_and_path(vector: Vector) -> None:
     text = make_etag(SECRET, PATH, vector)
     assert read_etag(SECRET, PATH, text) == vector
     assert read_etag(bytes(32), PATH, text) is None
@@ -27,7 +27,7 @@ def test_a_seal_is_for_its_secret_and_path_only(vector: Vector) -> None:
 
 
 @VECTORS
-def test_a_seal_has_one_spelling_and_is_refused_if_changed_cut_or_lengthened(
+def test_modified_truncated_or_extended_etag_is_rejected(
     vector: Vector,
 ) -> None:
     text = make_etag(SECRET, PATH, vector)
@@ -49,11 +49,11 @@ NO_VECTORS = [
 @pytest.mark.parametrize(
     "body", [*map(msgspec.msgpack.encode, NO_VECTORS), b"", b"\xc1", b"\x91" * 2000]
 )
-def test_a_sealed_body_that_is_no_vector_is_refused(body: bytes) -> None:
+def test_authentic_etag_without_a_valid_vector_is_rejected(body: bytes) -> None:
     assert read_etag(SECRET, PATH, _forge(body)) is None
 
 
-def test_a_file_that_was_written_after_each_of_300_starts_has_an_etag_but_there_is_a_limit() -> (
+def test_etag_holds_300_incarnations_but_not_600() -> (
     None
 ):
     vector = tuple((2**63 + at, 2**40) for at in range(600))
@@ -67,7 +67,7 @@ def _forge(body: bytes) -> str:
     return base64.urlsafe_b64encode(body + tag).rstrip(b"=").decode()
 
 
-def test_the_seal_is_that_of_the_format() -> None:
+def test_etag_matches_the_documented_format() -> None:
     # Nodes of every release must be able to read each other's ETags.
     body = msgspec.msgpack.encode([[1, 2], [2**64 - 1, 7]])
     assert make_etag(SECRET, PATH, ((1, 2), (2**64 - 1, 7))) == _forge(body)
