@@ -68,7 +68,7 @@ TABLE = {
 
 
 @pytest.mark.parametrize("glob", TABLE)
-def test_the_table(glob: str) -> None:
+def test_globs_match_as_in_the_protocol_table(glob: str) -> None:
     good, others = TABLE[glob]
     for parsed in (Glob.parse(glob), Globs.parse([glob])):
         assert list(filter(parsed.matches, good + others)) == good
@@ -140,7 +140,7 @@ def test_a_hostile_glob_takes_no_exponential_time() -> None:
         ("", '"**"'),
     ],
 )
-def test_a_glob_that_no_path_can_match_is_refused_with_a_better_one(
+def test_unmatchable_glob_is_rejected_with_a_suggestion(
     text: str, advice: str
 ) -> None:
     with pytest.raises(BadRequestError, match="it matches") as refused:
@@ -176,7 +176,7 @@ def test_a_path_passes_that_is_included_and_not_excluded(
 
 
 @pytest.mark.parametrize("lists", [(["["], None), (None, ["["]), (None, ["/a"] * 101)])
-def test_what_is_no_list_of_globs_is_refused(lists: tuple[list[str], list[str]]) -> None:
+def test_invalid_glob_list_is_rejected(lists: tuple[list[str], list[str]]) -> None:
     with pytest.raises(BadRequestError):
         Filter.parse(*lists)
 
@@ -187,12 +187,12 @@ def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
 
 
 @pytest.mark.parametrize(("stated", "folder"), [("/Mine!", "/Mine!"), (r"/a \[1\]", "/a [1]")])
-def test_so_does_one_with_signs_that_are_no_wildcards_there(stated: str, folder: str) -> None:
+def test_literal_path_with_special_characters_covers_folder_contents(stated: str, folder: str) -> None:
     assert not Filter.parse(None, read_globs([stated])).passes(f"{folder}/diary")
     assert read_globs([f"!{stated}"]) == (f"!{stated}",)
 
 
-def test_what_matches_nothing_is_named() -> None:
+def test_error_names_the_glob_that_matches_nothing() -> None:
     with pytest.raises(BadRequestError, match=r"'docs/\*\*': it matches nothing"):
         read_globs(["/a", "docs/**"])
 
@@ -212,7 +212,7 @@ def drawn(parts: Sequence[str], most: int) -> list[str]:
 SIMPLE = [one for one in drawn(["a", "b", "/", "/", "*", "**", "?"], 6) if "***" not in one]
 
 
-def test_matching_agrees_with_trying_everything() -> None:
+def test_matching_agrees_with_the_reference_matcher() -> None:
     for glob in SIMPLE:
         assert matched(Glob.parse(glob)) == {path for path in PATHS if _reference(glob, path)}, (
             glob
