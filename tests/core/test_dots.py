@@ -11,9 +11,7 @@ MARKS = [0, 1, 0x1A2B3C4D, (1 << 32) - 1]
 
 
 @pytest.mark.parametrize(("a", "b"), list(product(MARKS, repeat=2)))
-def test_numbers_increase_keep_their_author_and_reveal_a_copied_database(
-    a: int, b: int
-) -> None:
+def test_numbers_increase_keep_their_author_and_reveal_a_copied_database(a: int, b: int) -> None:
     own = dots.next_number(1 << 32, a)
     later = dots.next_number(own, b)
     assert 0 < dots.next_number(0, a) < own < later

@@ -53,9 +53,7 @@ def test_authentic_etag_without_a_valid_vector_is_rejected(body: bytes) -> None:
     assert read_etag(SECRET, PATH, _forge(body)) is None
 
 
-def test_etag_holds_300_incarnations_but_not_600() -> (
-    None
-):
+def test_etag_holds_300_incarnations_but_not_600() -> None:
     vector = tuple((2**63 + at, 2**40) for at in range(600))
     assert read_etag(SECRET, PATH, make_etag(SECRET, PATH, vector[:300])) == vector[:300]
     assert read_etag(SECRET, PATH, make_etag(SECRET, PATH, vector)) is None

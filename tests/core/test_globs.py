@@ -140,9 +140,7 @@ def test_a_hostile_glob_takes_no_exponential_time() -> None:
         ("", '"**"'),
     ],
 )
-def test_unmatchable_glob_is_rejected_with_a_suggestion(
-    text: str, advice: str
-) -> None:
+def test_unmatchable_glob_is_rejected_with_a_suggestion(text: str, advice: str) -> None:
     with pytest.raises(BadRequestError, match="it matches") as refused:
         parse_user_glob(text)
     assert advice in refused.value.message
@@ -187,7 +185,9 @@ def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
 
 
 @pytest.mark.parametrize(("stated", "folder"), [("/Mine!", "/Mine!"), (r"/a \[1\]", "/a [1]")])
-def test_literal_path_with_special_characters_covers_folder_contents(stated: str, folder: str) -> None:
+def test_literal_path_with_special_characters_covers_folder_contents(
+    stated: str, folder: str
+) -> None:
     assert not Filter.parse(None, read_globs([stated])).passes(f"{folder}/diary")
     assert read_globs([f"!{stated}"]) == (f"!{stated}",)
 

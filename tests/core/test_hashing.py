@@ -38,7 +38,7 @@ def test_a_file_hashed_in_parts_has_the_hash_of_the_whole_and_kinds_never_share_
     assert len({hashing.chunk_id(b"ab"), hashing.node_id(b"ab"), hasher.digest()}) == 3
 
 
-def test_a_hash_survives_its_text_in_either_case() -> None:
+def test_hash_round_trips_through_hex_in_either_case() -> None:
     assert hashing.parse_hash(HELLO.hex()) == hashing.parse_hash(HELLO.hex().upper()) == HELLO
 
 
