@@ -267,7 +267,7 @@ class FileReader:
     def _batches(
         self, content: Content, start: int, end: int, batch_bytes: int
     ) -> Iterator[list[tuple[int, bytes, int]]]:
-        """Return the references to a range of a file, in batches of about ``batch_bytes`` bytes."""
+        """Return the references to a file range, in batches of about ``batch_bytes``."""
         return by_size(
             data_references(content, self.piece, start, end), itemgetter(2), batch_bytes
         )

@@ -1,18 +1,19 @@
-"""Gives back the disk space of chunks that are not in the index any more.
+"""Reclaims the disk space of chunks that are no longer in the index.
 
-The bytes in a pack never change. A pack with much garbage is *rewritten*:
+The bytes in a pack never change. A pack with a lot of garbage is *rewritten*:
 
-1. Read its indexed chunks, the last one first, and check each against its id.
-2. Append them to the newest pack, and fsync that.
-3. In one transaction, change their locations in the index, unless they have changed meanwhile.
-4. If the disk is full, cut the old pack behind its last indexed chunk.
-5. When no indexed chunk is left in the old pack, remove its file.
+1. Read its indexed chunks, last one first, and verify each against its id.
+2. Append them to the newest pack, and fsync that pack.
+3. In one transaction, update their locations in the index, unless those changed in the meantime.
+4. If the disk is full, truncate the old pack after its last indexed chunk.
+5. When the old pack has no indexed chunks left, remove its file.
 
-The packs with the fewest bytes in use come first, so that little free space is enough to gain
-more. A crash between two steps leaves the old pack and some unused bytes, which a later run gives
-back. A pack with a damaged chunk stays until that is mended, since a disk may fail for a moment.
+Packs with the fewest bytes in use are rewritten first, so that a little free space is enough to
+reclaim more. A crash between two steps leaves the old pack and some unused bytes, which a later
+run reclaims. A pack with a damaged chunk remains until the chunk is repaired, because the disk
+failure may be temporary.
 
-When the disk is so full that a node cannot even start, `cut_tails` makes room for that.
+If the disk is too full for a node to start, `cut_tails` frees space.
 """
 
 import sqlite3
@@ -56,7 +57,7 @@ class Compaction:
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
     room: DiskRoom
     lose: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
-    # Returns the packs with chunks that may enter the index again; none is cut or removed.
+    # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]
 
     def estimate(self, garbage: float) -> Compacted:
@@ -70,18 +71,18 @@ class Compaction:
         )
 
     def seal(self, garbage: float) -> None:
-        """End the newest pack if it has enough garbage to be rewritten itself."""
+        """Seal the newest pack if it has enough garbage to be rewritten."""
         number = self.packs.newest
         size = self.packs.sizes().get(number)
         if size is not None and _is_due(size, self._used().get(number, 0), garbage):
             self.packs.seal(number)
 
     def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> Compacted:
-        """Rewrite all packs with enough garbage.
+        """Rewrite all packs that have enough garbage.
 
-        ``sealed`` are those in which no chunk will be indexed any more; for the rest see
-        `Store.compact`. If the disk refuses (`UnavailableError`), every chunk is intact at its old
-        or new location.
+        ``sealed`` holds the packs that will receive no more indexed chunks. For the other
+        parameters, see `Store.compact`. If a write fails (`UnavailableError`), every chunk is
+        intact at its old or new location.
         """
         sizes, used = self.packs.sizes(), self._used()
         packs = moved = freed = 0
@@ -151,7 +152,7 @@ class Compaction:
         return list(bad)
 
     def _note(self, moves: dict[bytes, tuple[Location, Location]]) -> None:
-        """Index chunks at their second location, unless they have left the first meanwhile."""
+        """Index chunks at their new location, unless they left the old one in the meantime."""
         with self.database.transaction() as db:
             db.executemany(
                 "UPDATE chunks SET pack = ?, at = ? WHERE id = ? AND pack = ? AND at = ?",
@@ -160,7 +161,7 @@ class Compaction:
             write_end(db, [new for _, new in moves.values()])
 
     def _cut(self, number: int) -> None:
-        """Cut a pack behind its last indexed chunk."""
+        """Truncate a pack after its last indexed chunk."""
         end = self._needed_until(number)
         if end is not None:
             with suppress(OSError):
@@ -169,7 +170,7 @@ class Compaction:
     def _needed_until(self, number: int) -> int | None:
         """Return where the last indexed chunk of a pack ends, or 0; None if it is spared."""
         query = "SELECT coalesce(max(at + stored), 0) FROM chunks WHERE pack = ?"
-        # A chunk may leave the index and enter it again, so both are asked between two writes.
+        # A chunk may leave and re-enter the index, so check both under the write lock.
         with self.database.write_lock:
             if number in self.spared():
                 return None
@@ -190,7 +191,7 @@ def find_records(packs: Packs, wanted: set[bytes]) -> dict[bytes, Location]:
     """Search all packs for some chunks, without the index; return the checked locations."""
     found: dict[bytes, Location] = {}
     for number in sorted(packs.sizes()):
-        # Behind a header that the disk cannot read, no record can be found.
+        # No records can be found after an unreadable header.
         with suppress(OSError):
             for name, location in packs.records(number):
                 if name in wanted and name not in found and is_whole(packs, name, location):
@@ -212,17 +213,18 @@ def _is_due(size: int, used: int, garbage: float) -> bool:
 
 
 def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
-    """Cut each pack behind its last indexed chunk; return the bytes freed.
+    """Truncate each pack after its last indexed chunk, and return the bytes freed.
 
-    Nothing refers to what earlier processes appended and never committed. Without it, the node has
-    space to start, and to collect the rest of the garbage. This process must not have appended.
+    Nothing refers to data that earlier processes appended but never committed. Removing it gives
+    the node space to start and to collect the remaining garbage. This process must not have
+    appended anything.
     """
     ends: dict[int, int] = dict(rows(_ENDS))
     for (value,) in rows(_UNREAD, (UNREAD.space,)):
         # The unreadable chunk may be readable later (`Store.retry`), so its pack is not cut.
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
     for (value,) in rows(_NOTE, AWAY.key):
-        # What has come back was committed, though it is not in the index yet.
+        # A pack that has reappeared holds committed data, although it is not indexed yet.
         ends |= dict.fromkeys(grown(AWAY.form.decode(value), packs.sizes()), sys.maxsize)
     freed = packs.cut_tails(ends)
     if freed:
@@ -231,7 +233,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
 
 
 def cut_closed(folder: Path) -> int:
-    """Do the same as `cut_tails` in a data folder whose database cannot be opened normally."""
+    """Like `cut_tails`, for a data folder whose database cannot be opened normally."""
     path = (folder / "meta.sqlite3").absolute().as_uri()
     try:
         with closing(sqlite3.connect(f"{path}?mode=rw", uri=True)) as database:

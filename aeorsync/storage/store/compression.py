@@ -18,7 +18,7 @@ def pack(name: bytes, plain: bytes | memoryview) -> StoredChunk:
 
 
 def unpack(chunk: StoredChunk) -> bytes | memoryview:
-    """Return what `unchecked` does; raise `CorruptError` if it does not match the chunk's id."""
+    """Return the plain bytes of a chunk. Raise `CorruptError` if they do not match its id."""
     plain = unchecked(chunk)
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
         raise CorruptError(f"chunk {chunk.id.hex()} does not match its name")

@@ -106,8 +106,10 @@ REMEDY: Final = (
 
 
 _READER_KIB: Final = 256
-"""KiB of pages that each reading thread caches. Little is enough: there are many threads, the
-system caches the file, too, and tree nodes that are read often are cached decoded."""
+"""Page cache size in KiB for each reading thread.
+
+A small cache suffices, because there are many threads, the operating system also caches the file,
+and frequently read tree nodes are cached in decoded form."""
 
 
 class Database:
@@ -148,9 +150,10 @@ class Database:
         return connection
 
     def require_there(self) -> None:
-        """Check that the open file still has its name; what is written to another one is lost.
+        """Check that the open file is still at its path, since writes would otherwise be lost.
 
-        Raises `UnavailableError` if it was moved, removed or replaced, or its disk fails.
+        Raises `UnavailableError` if the file was moved, removed or replaced, or if its disk is
+        failing.
         """
         if _identity(self._path) != self._file:
             raise UnavailableError(
@@ -167,13 +170,13 @@ class Database:
         try:
             return self.reader.execute(query, values).fetchall()
         except sqlite3.Error as error:
-            self.require_there()  # SQLite takes a disk that fails for damage
+            self.require_there()  # SQLite reports a failing disk as corruption
             raise _problem(error, "read the database") from error
 
     def typed(
         self, types: tuple[type, ...], query: str, values: Sequence[object] = ()
     ) -> list[Any]:
-        """Do what `rows` does, and check the type of each column: a damaged page may have any."""
+        """Like `rows`, but check the column types, which a damaged page can change."""
         found = self.rows(query, values)
         for row in found:
             if tuple(map(type, row)) != types:
@@ -214,9 +217,9 @@ class Database:
         return False
 
     def empty_log(self) -> None:
-        """Copy the write-ahead log into the file, and leave nothing of removed rows in it.
+        """Checkpoint and truncate the write-ahead log, so that it retains no removed rows.
 
-        Raises `UnavailableError` if somebody reads the database for too long, or the disk refuses.
+        Raises `UnavailableError` if a reader blocks the checkpoint for too long or a write fails.
         """
         with self.write_lock:
             try:
@@ -264,7 +267,7 @@ class Database:
         if self.writer.execute(known).fetchone() is None:
             self._migrate(_LATER, SCHEMA_VERSION)
         self.writer.execute("PRAGMA wal_autocheckpoint=2000")
-        # What was removed is overwritten, as Debian's SQLite does anyway: a purge relies on it.
+        # Overwrite deleted data, as Debian's SQLite does by default. Purging depends on this.
         self.writer.execute("PRAGMA secure_delete=ON")
 
     def _migrate(self, steps: str, to: int) -> None:
@@ -280,16 +283,17 @@ def _identity(path: Path) -> tuple[int, int] | None:
 
 
 def _problem(error: sqlite3.Error, doing: str | None = None) -> AeorError:
-    """Turn an error of SQLite into ours; clients may read the message, so it names no file.
+    """Convert an SQLite error to an `AeorError`.
 
-    ``doing`` is the action that failed; None for a write.
+    Clients may see the message, so it names no file. ``doing`` is the action that failed, or None
+    for a write.
     """
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code not in _PASSING:
         return CorruptError(f"the database is damaged ({error}); {REMEDY}")
     kind = FullError if code == sqlite3.SQLITE_FULL else UnavailableError
     if doing is None and error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
-        # The log may hold the whole transaction, and the next start would then take it.
+        # The log may hold the whole transaction, which the next start would then apply.
         text = "the change is not made, but may be there after a restart"
         return kind(f"the disk did not confirm a write: {error}; {text}")
     if doing is None:
@@ -301,11 +305,12 @@ _MOST: Final = 64
 
 
 def batches(ids: Collection[bytes]) -> Iterator[tuple[str, list[bytes]]]:
-    """Split ids for ``IN (…)``; yield the question marks and as many ids, at most `_MOST`.
+    """Split ids for ``IN (…)``, and yield the placeholders and ids of each batch.
 
-    The last id is repeated up to a power of two. Each number of marks is a statement of its own,
-    which takes about 270 bytes a mark in the cache of each thread's connection. With all numbers
-    up to 256, that was 8 MiB for each connection; with these seven it is 34 KiB.
+    A batch has at most `_MAX_BATCH` ids, and is padded to a power of two by repeating the last id.
+    Each placeholder count is a separate statement, which takes about 270 bytes per placeholder in
+    the cache of each thread's connection. All counts up to 256 would take 8 MiB per connection,
+    whereas these seven take 34 KiB.
     """
     wanted = list(ids)
     for start in range(0, len(wanted), _MOST):

@@ -1,10 +1,10 @@
-"""Decides how much of the disk a node may still fill.
+"""Determines how much of the disk a node may still fill.
 
-    files       are refused before the disk is full; the error says how much is free
-    database    may use the rest, and then the `Reserve`
+    files       are rejected before the disk is full; the error says how much is free
+    database    may use the remaining space, and then the `Reserve`
 
-So deletions, local records and garbage collection still work on a disk too full for files, and
-they free space. Safe from any thread.
+Deletions, local records and garbage collection therefore still work, and can free space, on a disk
+that is too full for files. Thread-safe.
 """
 
 import errno
@@ -33,7 +33,7 @@ _CREDIT: Final = 8 << 20
 _STEPS: Final = 8
 _DOUBT_S: Final = 5.0
 _MAX_DOUBT_S: Final = 600.0
-"""Seconds for which a suspected quota is believed, at first and at most; see `note_refusal`."""
+"""Initial and maximum seconds for which a suspected quota is assumed. See `note_refusal`."""
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _ADVICE: Final = (
     "the node keeps its files and their last good versions, and accepts uploads again once an"
@@ -44,7 +44,7 @@ SIZE: Final = 16 << 20
 SHARE: Final = 32
 """On a small disk, the reserve is the disk's size divided by this."""
 _PARTS: Final = 4
-"""Number of parts in which the reserve is given back."""
+"""Number of parts in which the reserve is released."""
 FULL: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
 """Errors of the system for a full disk, a full quota, and a file over the size limit."""
 _ENDLESS: Final = 1 << 62
@@ -56,8 +56,8 @@ class Room:
     """Unlimited space, for a store in memory; the base class of `DiskRoom`."""
 
     def __init__(self) -> None:
-        # Whether, since the last garbage collection, a write or file was refused for lack of
-        # space, or chunks were let go of.
+        # Whether a write or file was rejected for lack of space, or chunks were released with
+        # `Store.let_go`, since the last garbage collection.
         self.is_pressed = False
 
     def spare(self) -> int:
@@ -129,7 +129,7 @@ class DiskRoom(Room):
     def take(self, size: int) -> None:
         if size > self._credit:
             self._credit = 0
-            # A suspected quota does not count here: the write shows whether it still holds.
+            # Ignore a suspected quota here, because the write shows whether it still applies.
             self._compare(size, self._spare(0))
             self._credit = max(size, min(_CREDIT, self.step()))
         self._credit -= size
@@ -165,7 +165,7 @@ class DiskRoom(Room):
                 self._reserve.grow()
 
     def lend(self, work: Callable[[], T]) -> T:
-        """Run ``work``; while the disk is full, give back a part of the reserve and try again."""
+        """Run ``work``. While the disk is full, release part of the reserve and retry."""
         while True:
             try:
                 return work()
@@ -198,7 +198,7 @@ S = TypeVar("S", bound=_HasRoom)
 
 
 def lent(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[S, P], T]:
-    """Let a method of a store use the reserve; it must change nothing if it fails."""
+    """Let a store method use the reserve. The method must change nothing if it fails."""
 
     @wraps(method)
     def call(self: S, /, *args: P.args, **options: P.kwargs) -> T:
@@ -224,13 +224,13 @@ def no_room(size: int, spare: int) -> str:
 
 
 def shown(size: int) -> str:
-    """Format a number of bytes for people."""
+    """Format a number of bytes for display."""
     power = min((len(str(size)) - 1) // 3, len(_UNITS) - 1)
     return f"{size / 1000**power:.{min(power, 1)}f} {_UNITS[power]}"
 
 
 class Disk(msgspec.Struct, frozen=True):
-    """Bytes of a file system: all of them, and those that ordinary users may still take."""
+    """The total size of a file system and the space available to ordinary users, in bytes."""
 
     total: int
     free: int
@@ -250,11 +250,11 @@ class Disk(msgspec.Struct, frozen=True):
 
 
 class Reserve:
-    """The reserve of one data folder.
+    """The reserve file of one data folder.
 
-    Other programs may fill the disk to the last byte. Then the file is cut in parts, and the
-    database uses the space. A running node makes the file whole again as soon as there is space.
-    Not safe from several threads; `DiskRoom` locks it.
+    Other programs may fill the disk completely. The file is then truncated in steps, and the
+    database uses the freed space. A running node restores the file as soon as space is available.
+    Not thread-safe: `DiskRoom` locks it.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -283,7 +283,7 @@ class Reserve:
                 return
 
     def give(self) -> bool:
-        """Give back one part of the reserve; return False when nothing is left."""
+        """Release one part of the reserve. Return False if nothing is left."""
         held = self.held
         if held:
             part = Disk.of(self._folder).part(SIZE) // _PARTS
@@ -291,7 +291,7 @@ class Reserve:
         return bool(held)
 
     def is_needed(self) -> bool:
-        """Whether the disk or quota is full, found out by growing the reserve for a moment."""
+        """Whether the disk or quota is full, tested by briefly growing the reserve."""
         held = self.held
         try:
             self._resize(held, held + _PROBE)

@@ -106,7 +106,7 @@ class EmbeddedStore(Records):
         self._kept = -1 if kept is None else kept
         self._pending = Pending(self._packs, self._wall, self.room)
         self._touched: dict[bytes, int] = {}
-        self._unwritten: dict[bytes, int] = {}  # touches that the disk refused; `sweep` heeds them
+        self._unwritten: dict[bytes, int] = {}  # touches that failed to write; used by `sweep`
         self._touched_lock = threading.Lock()
         self._flushing = threading.Lock()
 
@@ -134,7 +134,7 @@ class EmbeddedStore(Records):
         now_ms = self._wall.now_ms()
         held, lost = self._held(unknown)
         if lost:
-            # Somebody is about to rely on them, and not to send them again.
+            # The caller is about to depend on these chunks instead of uploading them again.
             self._lose(lost)
         stale = {name: now_ms for name, touched in held.items() if touched < now_ms - TOUCH_MS}
         if stale:
@@ -168,7 +168,7 @@ class EmbeddedStore(Records):
     def let_go(self, ids: Collection[bytes]) -> None:
         self.room.is_pressed = True
         with self._touched_lock:
-            # Just too old for garbage collection to spare, yet too recent for `touch` to note.
+            # Just too old for garbage collection to spare, but too recent for `touch` to update.
             self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
@@ -187,7 +187,7 @@ class EmbeddedStore(Records):
         return [read[name] for name in ids if name in read]
 
     def _take_back(self) -> bool:
-        """Index the packs that were missing and are back; return whether there are any."""
+        """Index missing packs that have reappeared, and return whether there were any."""
         if not origin.are_back(self, self._packs):
             return False
         self._look_at_packs()
@@ -215,10 +215,10 @@ class EmbeddedStore(Records):
 
     @lent
     def _lose(self, places: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
-        """Remove chunks from the index that are not where it says, and record where that was.
+        """Remove chunks that are not at their indexed location, and record that location.
 
-        Those that are ``absent`` from the index are recorded as lost, too. Raises
-        `UnavailableError`, and changes nothing, if the packs may be only out of sight.
+        Chunks that are ``absent`` from the index are also recorded as lost. Raises
+        `UnavailableError` and changes nothing if the packs may be only temporarily unavailable.
         """
         if places and not is_lost(self._packs.place()):
             raise UnavailableError(f"{_AWAY}; nothing was changed")
@@ -301,7 +301,7 @@ class EmbeddedStore(Records):
         compaction.seal(garbage)
         self.flush()
         with self._database.write_lock, self._pending.put_lock:
-            # In these packs no chunk will be indexed any more, neither a pending nor a new one.
+            # These packs will receive no more indexed chunks, whether pending or new.
             sealed = self._packs.sealed() - self._pending.packs - self._spared_packs()
         done = compaction.run(sealed, garbage, goes_on)
         if not garbage:
@@ -362,7 +362,7 @@ class EmbeddedStore(Records):
                     pass
 
     def _flush_when_due(self) -> None:
-        """Flush when many chunks are pending; one thread does it while the others go on."""
+        """Flush if many chunks are pending. One thread flushes while the others continue."""
         backlog = max(len(self._pending) / _FLUSH_ROWS, self._pending.size / _FLUSH_BYTES)
         if backlog >= 1 and self._flushing.acquire(blocking=backlog >= _FAR_BEHIND):
             try:
@@ -411,7 +411,7 @@ class EmbeddedStore(Records):
 
     @contextmanager
     def _indexing(self, rows: dict[bytes, Location]) -> Iterator[sqlite3.Connection]:
-        """Write in a transaction that indexes pending chunks and says when others were touched."""
+        """Open a transaction that also indexes pending chunks and records touch times."""
         with self._database.write_lock:
             with self._touched_lock:
                 touched, self._touched = self._touched, {}
@@ -421,7 +421,7 @@ class EmbeddedStore(Records):
                     write_touched(db, touched)
                     yield db
             except BaseException:
-                # They are not tried again: on a full disk, many would be in the way of deletions.
+                # Do not retry the touches. On a full disk, many of them would block deletions.
                 self._unwritten |= touched
                 raise
             self._pending.drop(rows)

@@ -1,8 +1,8 @@
 """Locks a data folder, so that only one process uses it.
 
-A person may run a command as root on the data folder of a service that runs as another user. So
-that the service can still use the folder, files that root made in it are given to the folder's
-owner before the lock is released.
+An administrator may run a command as root on the data folder of a service that runs as another
+user. To keep the folder usable by the service, files that root created are transferred to the
+folder's owner before the lock is released.
 """
 
 import fcntl
@@ -63,7 +63,7 @@ class FolderLock:
 
 
 def _hand_over(folder: Path) -> None:
-    """Give the files that root owns in a folder to the owner of the folder."""
+    """Transfer the root-owned files in a folder to the folder's owner."""
     owner = folder.stat()
     if not owner.st_uid:
         return

@@ -1,10 +1,10 @@
-"""What a store offers to `storage.transfer.moving`, which takes all that is in it to another one.
+"""The interface that `storage.transfer.moving` uses to move all data to another store.
 
-Of the two stores, no node may use the wrong one. So local records say what became of them:
+No node may use the wrong one of the two stores, so local records track their state:
 
-    ("move", "from")      the data of a node is being moved here, and is not complete yet
+    ("move", "from")      a node's data is being moved here and is not complete yet
     ("move", "to")        the data was moved away; for a data folder, see `DataFolder.give_up`
-    ("move", "arrived")   the head with which the data came here
+    ("move", "arrived")   the head with which the data arrived
 """
 
 from typing import Final, Protocol
@@ -22,11 +22,11 @@ ARRIVED: Final = Note(MOVE, "arrived", packed(Head))
 
 
 class Metadata(msgspec.Struct, frozen=True):
-    """All that a store holds beside chunks, tree nodes, feed and former roots."""
+    """The contents of a store other than chunks, tree nodes, the feed and former roots."""
 
     head: Head
     epochs: list[tuple[int, int]]  # see `Store.epochs`
-    kept: int  # dropped tree nodes that were born until then stay; -1 for none
+    kept: int  # dropped tree nodes born up to this seq are retained; -1 for none
     conflicts: list[bytes]
     # Local records by space and name, without those that are about the store itself.
     notes: dict[tuple[str, str], bytes]
@@ -34,7 +34,7 @@ class Metadata(msgspec.Struct, frozen=True):
 
 
 class Movable(Store, Protocol):
-    """A store whose data can be moved; every implementation is one."""
+    """A store whose data can be moved. Every store implements this protocol."""
 
     def others(self) -> list[str]:
         """Return the URLs of the other processes that use it now."""
@@ -43,18 +43,18 @@ class Movable(Store, Protocol):
         """Return held tree nodes by ascending id, greater than ``after``; unchecked."""
 
     def metadata(self) -> Metadata:
-        """Return all but chunks, tree nodes, feed and former roots."""
+        """Return everything except chunks, tree nodes, the feed and former roots."""
 
     def take_over(self, metadata: Metadata) -> None:
-        """Replace the head and everything that belongs to it; all or nothing, durable on return.
+        """Atomically replace the head and its related metadata. Durable on return.
 
-        The feed is empty afterwards, and goes on behind the head. The caller has put the chunks
-        and tree nodes.
+        The feed is empty afterward and continues after the head. The caller must have stored the
+        chunks and tree nodes.
         """
 
 
 def refuse_moved(store: Store) -> None:
-    """Refuse a store that no node may use, because its data was moved or is not all there."""
+    """Reject a store whose data was moved away or has not fully arrived."""
     place = GONE.read(store)
     if place is not None:
         raise CorruptError(f"the data of this node was moved to {place}; start it there")

@@ -1,12 +1,13 @@
-"""Local records: what a node notes for itself. Each kind is declared once, with its type.
+"""Local records: values that a node stores for itself. Each is declared once, with a type.
 
-    _LAST = Note("life", "last", packed(int))                 there is one
-    _CURSORS = Notes("cursors", packed(CursorRecord))         there is one for each name
+    _LAST = Note("life", "last", packed(int))                 a single record
+    _CURSORS = Notes("cursors", packed(CursorRecord))         one record per name
 
     _LAST.write(store, now_ms)
     _CURSORS.at(name).read(store)
 
-They do not replicate. Their names and bytes are in released data folders, so neither changes.
+Local records do not replicate. Their names and encodings exist in released data folders, so
+neither may change.
 """
 
 from collections.abc import Callable
@@ -19,7 +20,7 @@ T = TypeVar("T")
 
 
 class NoteStore(Protocol):
-    """What holds local records: a `Store`, or a repository."""
+    """A holder of local records: a `Store` or a repository."""
 
     def note(self, space: str, name: str) -> bytes | None:
         """See `Store`."""
@@ -33,7 +34,7 @@ class NoteStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Form(Generic[T]):
-    """How a value becomes bytes, and is read again."""
+    """The functions that encode and decode a value."""
 
     encode: Callable[[T], bytes]
     decode: Callable[[bytes], T]
@@ -43,7 +44,7 @@ RAW: Final[Form[bytes]] = Form(bytes, bytes)
 TEXT: Final[Form[str]] = Form(str.encode, bytes.decode)
 DECIMAL: Final[Form[int]] = Form(lambda value: b"%d" % value, lambda data: int(data or 0))
 FLAG: Final[Form[bool]] = Form(lambda _: b"1", lambda _: True)
-"""Only that the record is there says something."""
+"""The encoding of a record whose presence is its only information."""
 
 
 def packed(shape: type[T]) -> Form[T]:
@@ -66,24 +67,24 @@ class Note(Generic[T]):
 
     @property
     def key(self) -> tuple[str, str]:
-        """Its space and its name."""
+        """The record's space and name."""
         return self.space, self.name
 
     def row(self, value: T) -> tuple[str, str, bytes]:
-        """Return its space, its name and its bytes, for a store that writes it with other rows."""
+        """Return the space, name and encoded value, for writing together with other rows."""
         return self.space, self.name, self.form.encode(value)
 
     def read(self, store: NoteStore) -> T | None:
-        """Return what it says; None if there is none."""
+        """Return the record's value, or None if the record does not exist."""
         data = store.note(self.space, self.name)
         return None if data is None else self.form.decode(data)
 
     def write(self, store: NoteStore, value: T) -> None:
-        """Write it; durable on return."""
+        """Write the record. Durable on return."""
         store.set_note(*self.row(value))
 
     def remove(self, store: NoteStore) -> None:
-        """Remove it, if there is one; durable on return."""
+        """Remove the record if it exists. Durable on return."""
         store.set_note(self.space, self.name, None)
 
 
@@ -95,10 +96,10 @@ class Notes(Generic[T]):
     form: Form[T]
 
     def at(self, name: str) -> Note[T]:
-        """Return the one with a name."""
+        """Return the record with the given name."""
         return Note(self.space, name, self.form)
 
     def all(self, store: NoteStore) -> dict[str, T]:
-        """Return what they say, ordered by name."""
+        """Return the values of all records, ordered by name."""
         decode = self.form.decode
         return {name: decode(data) for name, data in store.notes(self.space).items()}

@@ -1,23 +1,23 @@
-"""Finds out at the start whether a data folder is as it was left, or made of parts of backups.
+"""Detects at startup whether a data folder is unchanged or was assembled from backups.
 
-    require_own_log    the write-ahead log may be that of another database
-    look_at_packs      the packs may be older than the index, or on a disk that is not mounted
+    require_own_log    the write-ahead log may belong to another database
+    reconcile_packs    the packs may be older than the index, or on a disk that is not mounted
     begin              the database may be an older copy of itself
 
-A copy has no trace of what came after it. But whoever puts it back makes new files, or wakes up a
-machine that was switched off. So at each start a small file beside the database is made anew, and
-the database notes which one, and the start of the machine:
+A copy has no trace of later changes. Restoring one, however, either creates new files or boots a
+machine that was switched off. At each start, a marker file beside the database is therefore
+recreated, and the database records the identity of that file and the machine's boot id:
 
-    the file       the machine             the database    then it is
-    --------       -----------             ------------    ----------
-    the same       any                     was closed      as it was left
-    the same       not started since       was not         the same: only its process died
-    the same       started since           was not         `CRASHED`: the machine was switched
-                                                           off, or put back to a snapshot of it
-    another one                                            a copy: put back, or moved elsewhere
+    marker file    machine          database      conclusion
+    -----------    -------          --------      ----------
+    the same       any              closed        unchanged
+    the same       not rebooted     not closed    unchanged: only the process died
+    the same       rebooted         not closed    `CRASHED`: the machine was switched off, or
+                                                  was restored from a snapshot
+    different                                     a copy: restored, or moved elsewhere
 
-What may be an older copy does not vote, since it may have forgotten what it once confirmed
-(`cluster.acknowledgements.voters`).
+A node that may be an older copy does not vote, because it may have lost data that it once
+acknowledged (`cluster.acknowledgements.voters`).
 """
 
 import sqlite3
@@ -40,7 +40,7 @@ from aeorsync.storage.store.tables import insert_locations, write_note
 
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 DOUBT: Final = Note("votes", "joining", RAW)
-"""The local record of a node that does not vote yet: why, `CRASHED` or anything else."""
+"""The local record of why a node does not vote yet: `CRASHED` or any other value."""
 CRASHED: Final = b"crashed"
 _FILE: Final = "opened"
 _NUMBER: Final = slice(68, 72)
@@ -48,15 +48,15 @@ _NUMBER: Final = slice(68, 72)
 _SIZES: Final = Note("packs", "sizes", packed(dict[int, int]))
 """Local record: the size of each pack when the store was last opened or closed."""
 AWAY: Final = Note("packs", "away", packed(dict[int, int]))
-"""Local record: the packs that were missing or too short, each with its size at the last look."""
+"""Local record: the packs that were missing or too short, with their last observed sizes."""
 _log = get_logger(__name__)
 
 
 class Place(msgspec.Struct, frozen=True, array_like=True):
-    """Where a database is open."""
+    """Identifies the folder and boot in which a database was opened."""
 
-    file: tuple[int, int]  # inode of the small file, and when it was made; no copy has both
-    boot: str  # names the time since the machine was started; empty where the system does not tell
+    file: tuple[int, int]  # marker file's inode and ctime; no copy has both
+    boot: str  # the boot id; empty if the system has none
     is_closed: bool = False  # whether it was closed there
 
 
@@ -64,10 +64,10 @@ _PLACE: Final = Note("life", "place", packed(Place))
 
 
 def begin(store: NoteStore, folder: Path) -> None:
-    """Note that a database is open in a folder, and that it may be an older copy of itself."""
+    """Record that a database is open in a folder, and whether it may be an older copy."""
     marker = folder / _FILE
     now = _place(marker)
-    before = _PLACE.read(store) or now  # an older version had it, or nobody
+    before = _PLACE.read(store) or now  # new, or last opened by an older version
     with suppress(OSError):
         marker.unlink(missing_ok=True)
         marker.touch(mode=0o600)
@@ -79,7 +79,7 @@ def begin(store: NoteStore, folder: Path) -> None:
 
 
 def end(store: NoteStore, folder: Path) -> None:
-    """Note that a database is closed in good order."""
+    """Record that a database was closed cleanly."""
     _PLACE.write(store, _place(folder / _FILE, is_closed=True))
 
 
@@ -98,30 +98,31 @@ def _boot() -> str:
 
 
 def require_own_log(path: Path) -> None:
-    """Check that the log beside a database is its own; this process has not opened it yet.
+    """Check that the write-ahead log belongs to a database, before opening the database.
 
-    SQLite takes any ``-wal`` beside a database for its own. A backup of a stopped node has none.
-    So if it is unpacked over the folder of a node that was killed, the pages of today would be
-    written into the database of yesterday. Hence each run has a random number, which stands in the
-    header of the database file (``application_id``), and in the name of an empty file beside it.
-    Unpacking replaces the one and leaves the other, as it leaves the log:
+    SQLite assumes that any ``-wal`` file beside a database belongs to it. A backup of a stopped
+    node has no such file. If the backup is unpacked over the folder of a node that was killed,
+    newer pages would be written into the older database. Each run therefore has a random number,
+    stored in the database header (``application_id``) and in the name of an empty marker file.
+    Unpacking replaces the header but leaves the marker file, just as it leaves the log:
 
-        files with a number     the header       then the log is
-        -------------------     ----------       ---------------
-        none                    any              its own, as far as anybody knows
-        some                    one of these     its own
-        some                    another one      not its own: the store is not opened
+        marker files    header              the log
+        ------------    ------              -------
+        none            any                 is assumed to belong to the database
+        some            matches a marker    belongs to the database
+        some            matches none        is foreign, and the store is not opened
 
-    The file is there only while its number is durably in the header, so no crash looks like that.
+    A marker file exists only while its number is durably in the header, so a crash cannot cause a
+    mismatch.
 
-    Raises `CorruptError` if it is that of another one; nothing was changed.
+    Raises `CorruptError`, with nothing changed, if the log belongs to another database.
     """
     log, markers = path.with_name(f"{path.name}-wal"), _markers(path)
     if not (markers and path.exists() and log.exists() and log.stat().st_size):
         return
     with path.open("rb") as file:
         header = file.read(_NUMBER.stop)
-    # A power cut may tear the header while the log is copied in; the log mends that.
+    # A power failure during a checkpoint may tear the header, which the log then repairs.
     if header.startswith(SQLITE) and _marker(path, int.from_bytes(header[_NUMBER])) not in markers:
         raise CorruptError(
             f"{log} does not belong to the database beside it, as when a backup is unpacked over"
@@ -132,7 +133,7 @@ def require_own_log(path: Path) -> None:
 
 
 def mark_log(database: Database, path: Path) -> None:
-    """Note whose the log is from now on; a disk that refuses costs only the check."""
+    """Mark the log as belonging to this database. A failed write only disables the check."""
     with suppress(OSError, UnavailableError):
         number = randomness.nonzero(31)
         _renumber(database, path, number)
@@ -141,7 +142,7 @@ def mark_log(database: Database, path: Path) -> None:
 
 
 def unmark_log(database: Database, path: Path) -> None:
-    """Note that a database is about to be closed, after which no log is its own."""
+    """Remove the log marker before the database is closed, after which it has no log."""
     with suppress(OSError, UnavailableError):
         _renumber(database, path, 0)
 
@@ -163,23 +164,22 @@ def _marker(path: Path, number: int) -> Path:
 
 
 def look_at_packs(store: NoteStore, database: Database, packs: Packs, now_ms: int) -> None:
-    """Compare the packs with the index; what is not here leaves the index, durably.
+    """Compare the packs with the index, and durably remove missing chunks from the index.
 
-    A data folder may be put together of parts that do not belong together: packs from yesterday
-    and a database from today, or a disk with the packs that is not mounted. The index alone cannot
-    tell. But packs only grow until they are compacted, so it is enough to know their names and
-    lengths:
+    A data folder may be assembled from mismatched parts, such as older packs with a newer
+    database, or the disk with the packs may not be mounted. The index alone cannot detect this.
+    Packs only grow until they are compacted, so their names and sizes are enough:
 
-    all are there, and as long as they were    the index holds (this costs one look at the folder)
-    one is missing, or shorter                 the index is compared with all. What lies behind the
-                                               end of a pack is not here: it leaves the index, and
-                                               `MISSING` says so until nothing is lacking
-    one that was missing is back               its chunks are in the index again, also while the
-                                               node runs (`are_back`). It may be half copied, so it
-                                               stays in `AWAY`, and nothing is appended to it
+        all are present and not shorter   the index is valid (this costs one directory listing)
+        one is missing or shorter         the index is compared with all packs. Chunks beyond the
+                                          end of a pack leave the index, and `MISSING` is set until
+                                          nothing is missing
+        a missing pack has reappeared     its chunks are indexed again, even while the node runs
+                                          (`returned_packs`). It may be partly copied, so it stays
+                                          in `AWAY` and nothing is appended to it
 
-    The numbers of missing packs are never given to new ones, so a disk may come back at any time.
-    The caller holds the write lock.
+    The numbers of missing packs are never reused, so a disk may reappear at any time. The caller
+    holds the write lock.
     """
     sizes = packs.sizes()
     known, away = _SIZES.read(store), AWAY.read(store) or {}
@@ -224,7 +224,7 @@ def note_packs(store: NoteStore, packs: Packs) -> None:
 
 
 def _forget(db: sqlite3.Connection, sizes: dict[int, int]) -> set[int]:
-    """Remove the chunks from the index that lie behind the ends of packs; return those packs."""
+    """Remove chunks beyond the ends of packs from the index, and return those packs."""
     db.execute("CREATE TEMP TABLE here (pack INTEGER PRIMARY KEY, size INTEGER NOT NULL)")
     try:
         db.executemany("INSERT INTO here VALUES (?, ?)", sizes.items())
