@@ -11,9 +11,9 @@ ZSTD = 1
 
 def pack(name: bytes, plain: bytes | memoryview) -> StoredChunk:
     """Return the stored form of a chunk; it may refer to the caller's memory."""
-    squeezed = compress(plain)
-    if squeezed is not None:
-        return StoredChunk(name, ZSTD, len(plain), squeezed)
+    compressed = compress(plain)
+    if compressed is not None:
+        return StoredChunk(name, ZSTD, len(plain), compressed)
     return StoredChunk(name, PLAIN, len(plain), plain)
 
 
