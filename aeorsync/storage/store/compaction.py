@@ -148,10 +148,10 @@ class Compaction:
             if self.packs.failures != failures:
                 # Another thread's fsync failed in between, so the copies may be lost.
                 raise UnavailableError("the disk failed to keep a copy; nothing was lost")
-            self.room.lend(lambda: self._note(moves))
+            self.room.lend(lambda: self._update_locations(moves))
         return list(bad)
 
-    def _note(self, moves: dict[bytes, tuple[Location, Location]]) -> None:
+    def _update_locations(self, moves: dict[bytes, tuple[Location, Location]]) -> None:
         """Index chunks at their new location, unless they left the old one in the meantime."""
         with self.database.transaction() as db:
             db.executemany(
