@@ -97,7 +97,7 @@ class Compaction:
             for batch in by_size(self._indexed(number), lambda it: it[1].stored, step):
                 bad += self._move(batch)
                 if self.room.is_short and not bad:
-                    self._cut(number)
+                    self._truncate(number)
                 if not goes_on():
                     break
             damaged += bad
@@ -160,7 +160,7 @@ class Compaction:
             )
             write_end(db, [new for _, new in moves.values()])
 
-    def _cut(self, number: int) -> None:
+    def _truncate(self, number: int) -> None:
         """Truncate a pack after its last indexed chunk."""
         end = self._needed_until(number)
         if end is not None:
