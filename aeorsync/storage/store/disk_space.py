@@ -170,7 +170,7 @@ class DiskRoom(Room):
             try:
                 return work()
             except (UnavailableError, OSError) as error:
-                if not self._is_lack_of_space(error) or not (self._give() or self.last()):
+                if not self._is_lack_of_space(error) or not (self._release_reserve() or self.last()):
                     raise
 
     def _is_lack_of_space(self, error: Exception) -> bool:
@@ -180,7 +180,7 @@ class DiskRoom(Room):
             # For a write that a quota refused, SQLite reports only a general error.
             return isinstance(error, UnavailableError) and self._reserve.is_needed()
 
-    def _give(self) -> bool:
+    def _release_reserve(self) -> bool:
         with self._lock:
             if not self._reserve.give():
                 return False
