@@ -182,11 +182,11 @@ class EmbeddedStore(Records):
         read, gone = self._read(ids)
         if gone:
             self._lose(gone)
-        if len(read) < len(set(ids)) and self._take_back():
+        if len(read) < len(set(ids)) and self._index_returned_packs():
             read, _ = self._read(ids)
         return [read[name] for name in ids if name in read]
 
-    def _take_back(self) -> bool:
+    def _index_returned_packs(self) -> bool:
         """Index missing packs that have reappeared, and return whether there were any."""
         if not origin.are_back(self, self._packs):
             return False
@@ -297,7 +297,7 @@ class EmbeddedStore(Records):
         if dry_run:
             return compaction.estimate(garbage)
         with suppress(UnavailableError):  # on a full disk, these packs are only spared
-            self.room.lend(self._take_back)
+            self.room.lend(self._index_returned_packs)
         compaction.seal(garbage)
         self.flush()
         with self._database.write_lock, self._pending.put_lock:
