@@ -98,7 +98,7 @@ class EmbeddedStore(Records):
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
             self.room.last = partial(cut_tails, self._packs, self._database.rows)
             self._head = self.room.lend(lambda: self._read_head(first_head))
-            self.room.lend(self._look_at_packs)
+            self.room.lend(self._reconcile_packs)
             self.room.lend(lambda: origin.begin(self, folder))
             origin.mark_log(self._database, self._file)
             kept = KEPT.read(self)
@@ -190,10 +190,10 @@ class EmbeddedStore(Records):
         """Index missing packs that have reappeared, and return whether there were any."""
         if not origin.are_back(self, self._packs):
             return False
-        self._look_at_packs()
+        self._reconcile_packs()
         return True
 
-    def _look_at_packs(self) -> None:
+    def _reconcile_packs(self) -> None:
         with self._database.write_lock:
             origin.look_at_packs(self, self._database, self._packs, self._wall.now_ms())
 
