@@ -135,7 +135,7 @@ class EmbeddedStore(Records):
         held, lost = self._held(unknown)
         if lost:
             # The caller is about to depend on these chunks instead of uploading them again.
-            self._lose(lost)
+            self._mark_lost(lost)
         stale = {name: now_ms for name, touched in held.items() if touched < now_ms - TOUCH_MS}
         if stale:
             with self._touched_lock:
@@ -181,7 +181,7 @@ class EmbeddedStore(Records):
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         read, gone = self._read(ids)
         if gone:
-            self._lose(gone)
+            self._mark_lost(gone)
         if len(read) < len(set(ids)) and self._index_returned_packs():
             read, _ = self._read(ids)
         return [read[name] for name in ids if name in read]
@@ -211,10 +211,10 @@ class EmbeddedStore(Records):
         places = self._locate(ids)
         absent = [name for name in ids if name not in places]
         damaged = {n: at for n, at in places.items() if not any(map(is_sound, self.peek([n])))}
-        self._lose(damaged, absent)
+        self._mark_lost(damaged, absent)
 
     @lent
-    def _lose(self, places: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
+    def _mark_lost(self, places: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
         """Remove chunks that are not at their indexed location, and record that location.
 
         Chunks that are ``absent`` from the index are also recorded as lost. Raises
@@ -291,7 +291,7 @@ class EmbeddedStore(Records):
             self._packs,
             self._pending.sync_packs,
             self.room,
-            self._lose,
+            self._mark_lost,
             self._spared_packs,
         )
         if dry_run:
