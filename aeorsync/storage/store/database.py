@@ -16,7 +16,7 @@ from aeorsync.errors import AeorError, CorruptError, FullError, UnavailableError
 SCHEMA_VERSION = 3
 _PAGE_SIZE = 8192
 _BUSY_MS = 10_000
-_PASSING: Final = {
+_TRANSIENT_ERRORS: Final = {
     sqlite3.SQLITE_BUSY,
     sqlite3.SQLITE_LOCKED,
     sqlite3.SQLITE_NOMEM,
@@ -289,7 +289,7 @@ def _problem(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     for a write.
     """
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
-    if code not in _PASSING:
+    if code not in _TRANSIENT_ERRORS:
         return CorruptError(f"the database is damaged ({error}); {REMEDY}")
     kind = FullError if code == sqlite3.SQLITE_FULL else UnavailableError
     if doing is None and error.sqlite_errorcode == sqlite3.SQLITE_IOERR_FSYNC:
