@@ -73,7 +73,7 @@ CREATE TABLE notes (
 ) WITHOUT ROWID;
 """
 
-_LATER = """
+_ADDED_TABLES = """
 -- Answers to write requests, encrypted (core.kept_answers). Older versions ignore this table.
 CREATE TABLE answers (
     number INTEGER PRIMARY KEY,       -- bytes of all answers up to its end, so the oldest go first
@@ -257,7 +257,7 @@ class Database:
         if version == 0:
             self.writer.execute(f"PRAGMA page_size={_PAGE_SIZE}")
             self.writer.execute("PRAGMA journal_mode=WAL")
-            self._migrate(_SCHEMA + _LATER, SCHEMA_VERSION)
+            self._migrate(_SCHEMA + _ADDED_TABLES, SCHEMA_VERSION)
         elif version > SCHEMA_VERSION:
             raise CorruptError(f"{self._path} was written by a newer aeorsync; upgrade this one")
         else:
@@ -265,7 +265,7 @@ class Database:
                 self._migrate(_STEPS[old], old + 1)
         known = "SELECT 1 FROM sqlite_schema WHERE name = 'answers'"
         if self.writer.execute(known).fetchone() is None:
-            self._migrate(_LATER, SCHEMA_VERSION)
+            self._migrate(_ADDED_TABLES, SCHEMA_VERSION)
         self.writer.execute("PRAGMA wal_autocheckpoint=2000")
         # Overwrite deleted data, as Debian's SQLite does by default. Purging depends on this.
         self.writer.execute("PRAGMA secure_delete=ON")
