@@ -85,7 +85,7 @@ CREATE TABLE answers (
 
 
 # Migrations: each brings a file of that schema version to the next one.
-_STEPS = {
+_MIGRATIONS = {
     1: """
 ALTER TABLE nodes ADD COLUMN born INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE chunks ADD COLUMN touched INTEGER NOT NULL DEFAULT 0;
@@ -262,7 +262,7 @@ class Database:
             raise CorruptError(f"{self._path} was written by a newer aeorsync; upgrade this one")
         else:
             for old in range(version, SCHEMA_VERSION):
-                self._migrate(_STEPS[old], old + 1)
+                self._migrate(_MIGRATIONS[old], old + 1)
         known = "SELECT 1 FROM sqlite_schema WHERE name = 'answers'"
         if self.writer.execute(known).fetchone() is None:
             self._migrate(_ADDED_TABLES, SCHEMA_VERSION)
