@@ -301,7 +301,7 @@ def _problem(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     return kind(f"the disk does not let us {doing} now: {error}; nothing was lost")
 
 
-_MOST: Final = 64
+_MAX_BATCH: Final = 64
 
 
 def batches(ids: Collection[bytes]) -> Iterator[tuple[str, list[bytes]]]:
@@ -313,8 +313,8 @@ def batches(ids: Collection[bytes]) -> Iterator[tuple[str, list[bytes]]]:
     whereas these seven take 34 KiB.
     """
     wanted = list(ids)
-    for start in range(0, len(wanted), _MOST):
-        batch = wanted[start : start + _MOST]
+    for start in range(0, len(wanted), _MAX_BATCH):
+        batch = wanted[start : start + _MAX_BATCH]
         spare = (1 << (len(batch) - 1).bit_length()) - len(batch)
         batch += batch[-1:] * spare
         yield ",".join("?" * len(batch)), batch
