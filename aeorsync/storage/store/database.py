@@ -132,7 +132,7 @@ class Database:
             self._file = _identity(path)
             self._prepare()
         except sqlite3.Error as error:
-            problem = _problem(error, "open the database")
+            problem = _convert_error(error, "open the database")
             raise type(problem)(f"{path}: {problem.message}") from error
 
     @property
@@ -171,7 +171,7 @@ class Database:
             return self.reader.execute(query, values).fetchall()
         except sqlite3.Error as error:
             self.require_there()  # SQLite reports a failing disk as corruption
-            raise _problem(error, "read the database") from error
+            raise _convert_error(error, "read the database") from error
 
     def typed(
         self, types: tuple[type, ...], query: str, values: Sequence[object] = ()
@@ -201,7 +201,7 @@ class Database:
                     self.writer.execute("ROLLBACK")
                 if isinstance(error, sqlite3.Error):
                     self.require_there()
-                    raise _problem(error) from error
+                    raise _convert_error(error) from error
                 raise
 
     def fold(self) -> bool:
@@ -225,7 +225,7 @@ class Database:
             try:
                 found = self.writer.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
             except sqlite3.Error as error:
-                raise _problem(error) from error
+                raise _convert_error(error) from error
         if found[0]:
             raise UnavailableError("the database is being read; nothing was lost; try again later")
 
@@ -282,7 +282,7 @@ def _identity(path: Path) -> tuple[int, int] | None:
     return found.st_dev, found.st_ino
 
 
-def _problem(error: sqlite3.Error, doing: str | None = None) -> AeorError:
+def _convert_error(error: sqlite3.Error, doing: str | None = None) -> AeorError:
     """Convert an SQLite error to an `AeorError`.
 
     Clients may see the message, so it names no file. ``doing`` is the action that failed, or None
