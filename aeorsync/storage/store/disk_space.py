@@ -197,7 +197,7 @@ class _HasRoom(Protocol):
 S = TypeVar("S", bound=_HasRoom)
 
 
-def lent(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[S, P], T]:
+def may_use_reserve(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[S, P], T]:
     """Let a store method use the reserve. The method must change nothing if it fails."""
 
     @wraps(method)

@@ -45,7 +45,7 @@ from aeorsync.storage.store.compaction import (
 )
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.database import REMEDY, Database
-from aeorsync.storage.store.disk_space import DiskRoom, lent
+from aeorsync.storage.store.disk_space import DiskRoom, may_use_reserve
 from aeorsync.storage.store.lock import FolderLock
 from aeorsync.storage.store.packs import Location, Packs, Pending
 from aeorsync.storage.store.tables import (
@@ -154,7 +154,7 @@ class EmbeddedStore(Records):
         held = places.keys() - lost.keys()
         return {name: touched for name, touched, _ in rows if name in held}, lost
 
-    @lent
+    @may_use_reserve
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
         self._check_disk()
         unknown = self.touch(ids)
@@ -177,7 +177,7 @@ class EmbeddedStore(Records):
     def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
         return self._packs.ranges(self._locate(ids))
 
-    @lent
+    @may_use_reserve
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         read, gone = self._read(ids)
         if gone:
@@ -206,14 +206,14 @@ class EmbeddedStore(Records):
         read, _ = self._read(ids)
         return [read[name] for name in ids if name in read]
 
-    @lent
+    @may_use_reserve
     def quarantine(self, ids: Collection[bytes]) -> None:
         places = self._locate(ids)
         absent = [name for name in ids if name not in places]
         damaged = {n: at for n, at in places.items() if not any(map(is_sound, self.peek([n])))}
         self._mark_lost(damaged, absent)
 
-    @lent
+    @may_use_reserve
     def _mark_lost(self, places: dict[bytes, Location], absent: Collection[bytes] = ()) -> None:
         """Remove chunks that are not at their indexed location, and record that location.
 
@@ -244,7 +244,7 @@ class EmbeddedStore(Records):
         body: bytes = rows[0][0]
         return body
 
-    @lent
+    @may_use_reserve
     def put_nodes(self, nodes: dict[bytes, bytes]) -> None:
         self._check_disk()
         with self._database.transaction() as db:
@@ -253,7 +253,7 @@ class EmbeddedStore(Records):
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
         return set(names) - {row[0] for row in self._rows("name", names, "nodes", types=(bytes,))}
 
-    @lent
+    @may_use_reserve
     def keep_until(self, seq: int | None) -> None:
         kept = -1 if seq is None else seq
         self._kept = max(self._kept, kept)  # keeps more even if the disk refuses the record
@@ -261,7 +261,7 @@ class EmbeddedStore(Records):
             write_note(db, *KEPT.row(kept))
         self._kept = kept
 
-    @lent
+    @may_use_reserve
     def sweep(
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
@@ -308,7 +308,7 @@ class EmbeddedStore(Records):
             self._database.empty_log()
         return done
 
-    @lent
+    @may_use_reserve
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
         notes = UNREAD.all(self)
         places = {
@@ -317,7 +317,7 @@ class EmbeddedStore(Records):
         }
         return self._hold({n: at for n, at in places.items() if is_whole(self._packs, n, at)})
 
-    @lent
+    @may_use_reserve
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
         return self._hold(find_records(self._packs, set(ids)))
 
@@ -327,7 +327,7 @@ class EmbeddedStore(Records):
                 insert_locations(db, found, self._wall.now_ms(), is_newest=False)
         return set(found)
 
-    @lent
+    @may_use_reserve
     def commit(self, commit: Commit) -> Collection[bytes]:
         self._check_disk()
         with self._database.write_lock:
@@ -352,7 +352,7 @@ class EmbeddedStore(Records):
             self.pins.record(commit, removed)
             return removed
 
-    @lent
+    @may_use_reserve
     def flush(self) -> None:
         self._check_disk()
         with self._database.write_lock:

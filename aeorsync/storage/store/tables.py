@@ -46,7 +46,7 @@ from aeorsync.storage.store.base import (
     known_epochs,
 )
 from aeorsync.storage.store.database import REMEDY, Database, batches
-from aeorsync.storage.store.disk_space import DiskRoom, lent
+from aeorsync.storage.store.disk_space import DiskRoom, may_use_reserve
 from aeorsync.storage.store.movable import Metadata
 from aeorsync.storage.store.notes import DECIMAL, Note, packed
 from aeorsync.storage.store.packs import Location
@@ -122,7 +122,7 @@ class Records:
         )
         return {name: check_note(space, name, value, kept) for name, value, kept in rows}
 
-    @lent
+    @may_use_reserve
     def set_note(self, space: str, name: str, value: bytes | None) -> None:
         with self._database.transaction() as db:
             if value is None:
@@ -130,7 +130,7 @@ class Records:
             else:
                 write_note(db, space, name, value)
 
-    @lent
+    @may_use_reserve
     def trim_feed(self, upto: int) -> None:
         with self._database.transaction() as db:
             _trim_feed(db, upto)
@@ -174,7 +174,7 @@ class Records:
             dict(rows("SELECT name, value FROM answers ORDER BY number")),
         )
 
-    @lent
+    @may_use_reserve
     def take_over(self, metadata: Metadata) -> None:
         head = metadata.head
         notes = [(*key, value) for key, value in metadata.notes.items()]
