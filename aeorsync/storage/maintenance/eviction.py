@@ -34,7 +34,7 @@ from aeorsync.storage.maintenance.thinning import BATCH, Replaced, replaced_by_p
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import CARE
-from aeorsync.storage.store.disk_space import shown
+from aeorsync.storage.store.disk_space import format_size
 from aeorsync.storage.store.notes import DECIMAL, Note, as_json
 from aeorsync.storage.tree.views import View
 
@@ -248,7 +248,7 @@ def describe(repository: Repository, now_ms: int) -> str | None:
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of"
-            f" {_count(report.blocking, 'file')} ({shown(report.blocking_bytes)}). If files were"
+            f" {_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If files were"
             " damaged, restore them first: aeorsync history FOLDER. If they are rewritten on"
             " purpose, as backups are, give up their old versions: aeorsync policies set FOLDER"
             ' --keep-versions 0. For other ways, see "The disk is full" in docs/troubles.md.'
@@ -257,7 +257,7 @@ def describe(repository: Repository, now_ms: int) -> str | None:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()
         sentences.append(
             f"To free space, this node evicted {_count(report.evicted, 'old version')}"
-            f" ({shown(report.evicted_bytes)}), most recently on {day}. Only a node that still"
+            f" ({format_size(report.evicted_bytes)}), most recently on {day}. Only a node that still"
             " has an evicted version can restore it."
         )
     return " ".join(sentences) or None

@@ -220,10 +220,10 @@ def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableErr
 
 def no_room(size: int, spare: int) -> str:
     """Return the message for a file of ``size`` bytes when only ``spare`` bytes are free."""
-    return f"no room on the disk of this node: {shown(size)} needed, {shown(spare)} free for files"
+    return f"no room on the disk of this node: {format_size(size)} needed, {format_size(spare)} free for files"
 
 
-def shown(size: int) -> str:
+def format_size(size: int) -> str:
     """Format a number of bytes for display."""
     power = min((len(str(size)) - 1) // 3, len(_UNITS) - 1)
     return f"{size / 1000**power:.{min(power, 1)}f} {_UNITS[power]}"

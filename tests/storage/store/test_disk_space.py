@@ -192,4 +192,4 @@ def test_a_disk_that_cannot_be_asked_refuses_nothing_by_itself(tmp_path: Path) -
     [(0, "0 bytes"), (999, "999 bytes"), (1000, "1.0 kB"), (4_100_000_000, "4.1 GB")],
 )
 def test_sizes_are_told_in_round_numbers(size: int, text: str) -> None:
-    assert disk_space.shown(size) == text
+    assert disk_space.format_size(size) == text
