@@ -31,7 +31,7 @@ KEPT: Final = 64 << 20
 _CREDIT: Final = 8 << 20
 """Bytes that files may take before the free space is checked again."""
 _STEPS: Final = 8
-_DOUBT_S: Final = 5.0
+_QUOTA_BACKOFF_S: Final = 5.0
 _MAX_DOUBT_S: Final = 600.0
 """Initial and maximum seconds for which a suspected quota is assumed. See `note_refusal`."""
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
@@ -113,7 +113,7 @@ class DiskRoom(Room):
         self._credit = 0
         self._barred = 0
         self._barred_until = 0.0
-        self._doubt_s = _DOUBT_S
+        self._doubt_s = _QUOTA_BACKOFF_S
 
     def spare(self) -> int:
         return self._spare(self._barred if self._wall.monotonic() < self._barred_until else 0)
