@@ -32,7 +32,7 @@ _CREDIT: Final = 8 << 20
 """Bytes that files may take before the free space is checked again."""
 _STEPS: Final = 8
 _QUOTA_BACKOFF_S: Final = 5.0
-_MAX_DOUBT_S: Final = 600.0
+_MAX_QUOTA_BACKOFF_S: Final = 600.0
 """Initial and maximum seconds for which a suspected quota is assumed. See `note_refusal`."""
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _ADVICE: Final = (
@@ -147,7 +147,7 @@ class DiskRoom(Room):
             # read. For a while, only space that becomes free from now on counts as free.
             self._barred = Disk.of(self._folder).free
             self._barred_until = self._wall.monotonic() + self._doubt_s
-            self._doubt_s = min(2 * self._doubt_s, _MAX_DOUBT_S)
+            self._doubt_s = min(2 * self._doubt_s, _MAX_QUOTA_BACKOFF_S)
 
     # The reserve
 
