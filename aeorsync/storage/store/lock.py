@@ -57,12 +57,12 @@ class FolderLock:
         """Release the lock."""
         if self._handles and os.geteuid() == 0:
             with suppress(OSError):  # the folder may be gone
-                _hand_over(self._folder)
+                _restore_ownership(self._folder)
         while self._handles:
             os.close(self._handles.pop())
 
 
-def _hand_over(folder: Path) -> None:
+def _restore_ownership(folder: Path) -> None:
     """Transfer the root-owned files in a folder to the folder's owner."""
     owner = folder.stat()
     if not owner.st_uid:
