@@ -195,7 +195,7 @@ class EmbeddedStore(Records):
 
     def _reconcile_packs(self) -> None:
         with self._database.write_lock:
-            origin.look_at_packs(self, self._database, self._packs, self._wall.now_ms())
+            origin.reconcile_packs(self, self._database, self._packs, self._wall.now_ms())
 
     def _spared_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""

@@ -163,7 +163,7 @@ def _marker(path: Path, number: int) -> Path:
     return path.with_name(f"{path.name}-run-{number:08x}")
 
 
-def look_at_packs(store: NoteStore, database: Database, packs: Packs, now_ms: int) -> None:
+def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: int) -> None:
     """Compare the packs with the index, and durably remove missing chunks from the index.
 
     A data folder may be assembled from mismatched parts, such as older packs with a newer
