@@ -188,7 +188,7 @@ class EmbeddedStore(Records):
 
     def _index_returned_packs(self) -> bool:
         """Index missing packs that have reappeared, and return whether there were any."""
-        if not origin.are_back(self, self._packs):
+        if not origin.returned_packs(self, self._packs):
             return False
         self._reconcile_packs()
         return True
@@ -200,7 +200,7 @@ class EmbeddedStore(Records):
     def _spared_packs(self) -> set[int]:
         """Return the packs with chunks that are not in the index, and may enter it again."""
         unread = {_location(place).pack for place in UNREAD.all(self).values()}
-        return unread | origin.are_back(self, self._packs)
+        return unread | origin.returned_packs(self, self._packs)
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         read, _ = self._read(ids)

@@ -205,7 +205,7 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
         _log.error("packs are missing or too short, and chunks with them", packs=sorted(lost))
 
 
-def are_back(store: NoteStore, packs: Packs) -> set[int]:
+def returned_packs(store: NoteStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
     away = AWAY.read(store)
     return grown(away, packs.sizes()) if away else set()
