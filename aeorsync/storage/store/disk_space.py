@@ -170,7 +170,9 @@ class DiskRoom(Room):
             try:
                 return work()
             except (UnavailableError, OSError) as error:
-                if not self._is_lack_of_space(error) or not (self._release_reserve() or self.last()):
+                if not self._is_lack_of_space(error) or not (
+                    self._release_reserve() or self.last()
+                ):
                     raise
 
     def _is_lack_of_space(self, error: Exception) -> bool:

@@ -374,7 +374,7 @@ class EmbeddedStore(Records):
         try:
             with suppress(UnavailableError, CorruptError):
                 self.commit(Commit(self._head, self._head))
-                origin.note_packs(self, self._packs)
+                origin.record_pack_sizes(self, self._packs)
                 origin.end(self, self._folder)
                 origin.unmark_log(self._database, self._file)
         finally:

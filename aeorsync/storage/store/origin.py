@@ -216,7 +216,7 @@ def grown(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
     return {number for number, size in away.items() if sizes.get(number, 0) > size}
 
 
-def note_packs(store: NoteStore, packs: Packs) -> None:
+def record_pack_sizes(store: NoteStore, packs: Packs) -> None:
     """Record how long the packs are; durable on return."""
     sizes = packs.sizes()
     if sizes != _SIZES.read(store):
