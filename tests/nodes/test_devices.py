@@ -300,7 +300,7 @@ def test_what_is_wrong_is_said_before_the_code_is_lost(machine: Make, nas: NodeP
     laptop, text = machine("laptop"), invited(nas)
     other = f"{text.partition('-')[0]}-zoo-zoo"
     said = laptop.run("accept", "nowhere.invalid", "7-rivr-lamp", code=Exit.USAGE)
-    assert "rivr is no word of a code. Did you mean river?" in said
+    assert "rivr is not a valid code word. Did you mean river?" in said
     (laptop.home / "file").write_text("x")
     laptop.run("accept", nas.url, text, str(laptop.home / "file"), code=Exit.USAGE)
     for left in ("Two more tries", "One more try", "This code has ended"):
