@@ -65,7 +65,7 @@ def test_a_node_moves_there_and_back_and_starts_only_where_its_data_is(
             client.put("/files/a.txt", content=b"hello").raise_for_status()
             client.post("/versions/snapshots", json={"name": "monday"}).raise_for_status()
         before, key = facts(node), node.key
-        assert "is using" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
+        assert "uses" in move(old, "shared", Exit.DATA_LOCKED)["error"]["message"]
         node.stop()
     place = "--postgres", conninfo, "--s3", f"{NOBODY}/bucket"
     place += "--auth", f"file://{tmp_path / 'identity'}"
