@@ -748,7 +748,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "steps of a recipe",
         lambda data: signature.apply_delta(data, SECRET, 32),
         [STEPS, signature.encode_delta(SECRET, [])],
-        ("core.chunks.signature:follow_steps",),
+        ("core.chunks.signature:apply_delta",),
     ),
     Parser(
         "wanted chunks",
@@ -1148,7 +1148,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "globs",
         matched,
         GLOBS,
-        ("core.globs:Globs.parse", "core.globs:Glob.parse", "core.globs:parse_stated"),
+        ("core.globs:Globs.parse", "core.globs:Glob.parse", "core.globs:parse_user_glob"),
     ),
     Parser(
         "filter",
@@ -1679,6 +1679,6 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "note that a member wrote",
         lambda data: private_seals.decrypt_deletions(FOLDER_KEY, FOLDER_KEY.encrypt("gone", data)),
         [PACK([(bytes(16), [(1, 2)])])],
-        ("core.private.seals:open_note",),
+        ("core.private.seals:decrypt_deletions",),
     ),
 )

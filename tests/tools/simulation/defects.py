@@ -134,7 +134,7 @@ DEFECTS: dict[str, Defect] = {
     ),
     "keeps nothing that is saved over": _patched(writer, "keep_replaced", lambda *_: None),
     "thins out all but the latest": _patched(
-        thinning, "surplus", lambda spans, *_: set(sorted(spans)[:-1])
+        thinning, "removable_versions", lambda spans, *_: set(sorted(spans)[:-1])
     ),
     "takes every node to hold everything": _patched(Position, "covers", lambda *_: True),
     "votes though it was put back": lambda: patch(
