@@ -1,4 +1,4 @@
-"""The stored answer to a write opens for its sender alone, whichever version stored it."""
+"""A stored response can be decrypted only by its sender, whichever release stored it."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What may be concluded about bytes from what was seen; absence alone says nothing."""
+"""When stored data may be treated as garbage or as lost."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Whom a file is closed to, kept at the end of its media type."""
+"""Read permissions stored at the end of the media type."""
 
 import pytest
 

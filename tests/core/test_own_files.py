@@ -1,4 +1,4 @@
-"""What belongs to aeorsync is known by what it is, and nothing else is."""
+"""Recognition of aeorsync's own files and directories."""
 
 import pytest
 

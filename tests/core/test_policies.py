@@ -1,4 +1,4 @@
-"""What holds at a path, given what was said of the folders above it."""
+"""The effective policy of a path, inherited from the folders above it."""
 
 import pytest
 

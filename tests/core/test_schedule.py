@@ -1,4 +1,4 @@
-"""When something is due."""
+"""Cron schedules and calendar months."""
 
 from datetime import UTC, datetime
 

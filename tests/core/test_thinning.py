@@ -1,4 +1,4 @@
-"""What somebody saved stays findable, in steps that get coarser with its age."""
+"""Version history is retained at intervals that grow with its age."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st

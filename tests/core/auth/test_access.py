@@ -1,4 +1,4 @@
-"""Rules of keys: the first match decides, no match denies, the way to what is allowed is open."""
+"""Key rules: the first match applies, no match denies, ancestors can be listed."""
 
 from random import Random
 from unittest.mock import patch
