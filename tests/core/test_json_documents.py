@@ -57,13 +57,13 @@ def reference(target: Any, patch: Any) -> Any:
 
 
 @pytest.mark.parametrize(("document", "patch", "result"), RFC_CASES)
-def test_the_examples_of_the_rfc_come_out(document: str, patch: str, result: str) -> None:
+def test_rfc_7396_examples_give_the_expected_results(document: str, patch: str, result: str) -> None:
     assert merge_patch(document.encode(), patch.encode()).decode() == result
 
 
 @settings(max_examples=60)
 @given(JSON, JSON, st.sampled_from([None, 1]), st.integers(1, 9))
-def test_it_does_what_the_rfc_does_whatever_the_size_of_its_steps(
+def test_merge_patch_matches_the_rfc_for_any_parse_step_size(
     document: object, patch: object, indent: int | None, step: int
 ) -> None:
     def written(value: object) -> bytes:
@@ -93,7 +93,7 @@ def test_many_names_are_read_in_steps_between_which_other_threads_run() -> None:
     assert max(len(one.args[0]) for one in decode.call_args_list) < len(document) / 5
 
 
-def test_what_a_patch_does_not_name_stays_as_it_was_written() -> None:
+def test_unpatched_values_keep_their_original_text() -> None:
     old = b'{"pi": 3.140, "big": 123456789012345678901234567890, "d": {"x" : [1.0,  2]}}'
     new = merge_patch(old, b'{"new": 1e2}')
     for text in (b"3.140", b"123456789012345678901234567890", b'{"x" : [1.0,  2]}', b"1e2"):
@@ -113,7 +113,7 @@ def test_without_a_document_the_patch_makes_one_without_its_nulls() -> None:
 
 
 @pytest.mark.parametrize("bad", [b"", b"{", b'{"a":}', b"\xff", b"[" * 100_000, b'{"a":1} x'])
-def test_what_is_no_json_is_refused(bad: bytes) -> None:
+def test_invalid_json_is_rejected(bad: bytes) -> None:
     with pytest.raises(BadRequestError):
         merge_patch(b"{}", bad)
     with pytest.raises(BadRequestError):
@@ -164,18 +164,18 @@ def test_a_pointer_names_a_value_as_it_was_written(pointer: str, value: bytes) -
 
 
 @pytest.mark.parametrize("pointer", ["/no", "/foo/2", "/foo/-", "/foo/01", "/foo/0/0", "/foo/+1"])
-def test_what_is_not_there_is_missing(pointer: str) -> None:
+def test_pointer_to_a_missing_value_raises_not_found(pointer: str) -> None:
     with pytest.raises(NotFoundError):
         resolve_pointer(DOCUMENT, pointer)
 
 
 @pytest.mark.parametrize("pointer", ["foo", "/a~2b", "/~"])
-def test_what_is_no_pointer_is_refused(pointer: str) -> None:
+def test_invalid_pointer_is_rejected(pointer: str) -> None:
     with pytest.raises(BadRequestError):
         resolve_pointer(DOCUMENT, pointer)
 
 
-def test_a_pointer_has_only_so_many_names() -> None:
+def test_pointer_length_is_limited() -> None:
     document = b'{"a":' * 500 + b"1" + b"}" * 500
     assert resolve_pointer(document, "/a" * MAX_NAMES).startswith(b'{"a":')
     with pytest.raises(BadRequestError):
