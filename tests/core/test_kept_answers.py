@@ -14,29 +14,29 @@ RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
 """Made with OpenSSL, as nodes did before."""
 
 
-def test_a_record_is_the_one_that_earlier_nodes_make() -> None:
+def test_record_format_matches_earlier_releases() -> None:
     assert PLACE.seal(ANSWER, bytes(NONCE_SIZE)) == RECORD
     assert PLACE.open(RECORD, NOW) == ANSWER
 
 
-def test_a_long_answer_is_kept_compressed() -> None:
+def test_long_response_is_stored_compressed() -> None:
     record = PLACE.seal(LONG, bytes(NONCE_SIZE))
     assert len(record) < 200
     assert PLACE.open(record, NOW) == LONG
 
 
-def test_nobody_else_opens_it_and_nobody_too_late() -> None:
+def test_record_is_unreadable_for_other_senders_and_after_expiry() -> None:
     assert ResponseKey.of(bytes(16), "other").open(RECORD, NOW) is None
     assert ResponseKey.of(b"x" * 16, "id").open(RECORD, NOW) is None
     assert PLACE.open(RECORD, NOW + LIFE_MS + 1) is None
 
 
 @pytest.mark.parametrize("size", [0, 1, 11, 12, 13, 27, 28, 29, len(RECORD) - 1])
-def test_a_record_that_was_cut_short_is_none(size: int) -> None:
+def test_truncated_record_is_ignored(size: int) -> None:
     assert PLACE.open(RECORD[:size], NOW) is None
 
 
-def test_a_damaged_record_is_none() -> None:
+def test_damaged_record_is_ignored() -> None:
     for at in range(len(RECORD)):
         damaged = bytearray(RECORD)
         damaged[at] ^= 1
