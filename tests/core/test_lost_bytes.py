@@ -14,13 +14,13 @@ from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_g
         (StorageOwnership.UNKNOWN, False, False),
     ],
 )
-def test_bytes_go_only_where_they_are_ours_and_are_lost_only_where_they_were(
+def test_storage_ownership_decides_whether_data_is_garbage_or_lost(
     place: StorageOwnership, *, garbage: bool, lost: bool
 ) -> None:
     assert (is_garbage(place), is_lost(place)) == (garbage, lost)
 
 
-def test_a_mark_that_is_unknown_is_that_of_a_copy() -> None:
+def test_unknown_mark_means_that_a_copy_shares_the_storage() -> None:
     assert determine_ownership(["a", "b"], ["a", "b"], is_named=True) is StorageOwnership.OURS
     assert determine_ownership([], [], is_named=True) is StorageOwnership.OURS
     assert determine_ownership(["a", "b"], ["a"], is_named=True) is StorageOwnership.COPIED
