@@ -16,7 +16,7 @@ from aeorsync.core import modes
         (0o711, "text/plain;mode=600", 0o600),
     ],
 )
-def test_nobody_reads_a_copy_who_may_not_read_the_original(
+def test_copy_is_no_more_readable_than_the_original(
     mode: int, kept: str, copy: int
 ) -> None:
     closed = modes.closed_by(mode)
@@ -26,7 +26,7 @@ def test_nobody_reads_a_copy_who_may_not_read_the_original(
     assert modes.narrow(0o664, closed) == copy
 
 
-def test_what_is_closed_is_not_opened_by_who_says_less() -> None:
+def test_write_without_a_mode_does_not_widen_permissions() -> None:
     assert modes.close("text/plain;mode=640", 0) == "text/plain;mode=640"
     assert modes.close("text/plain;mode=640", 0o040) == "text/plain;mode=600"
     assert modes.close("", 0o044) == ";mode=600"
@@ -34,7 +34,7 @@ def test_what_is_closed_is_not_opened_by_who_says_less() -> None:
 
 
 @pytest.mark.parametrize("other", ["", "text/plain;mode=664", "a;mode=777", "a;mode=", "mode=600"])
-def test_other_types_are_what_they_are(other: str) -> None:
+def test_media_types_without_a_mode_are_unchanged(other: str) -> None:
     assert modes.closed(other) == 0
     assert modes.media_type(other) == other
 
