@@ -38,7 +38,7 @@ DATA_FOLDERS = {
 
 
 @pytest.mark.parametrize("files", DATA_FOLDERS.values(), ids=DATA_FOLDERS)
-def test_a_data_folder_is_known_in_every_state(files):
+def test_data_folder_is_recognized_in_every_state(files):
     assert folder(files) is OwnFileKind.DATA_FOLDER
 
 
@@ -55,13 +55,13 @@ def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
     assert folder({"note.json": b'{"local":"news"}'}) is None
 
 
-def test_folders_of_others_are_not_read():
+def test_files_in_user_folders_are_not_read():
     assert own_files.classify_folder({"notes.txt", "lock", "packs", ".git"}, unread) is None
     assert own_files.classify_folder(set(), unread) is None
     assert own_files.classify_file("notes.txt", unread) is None
 
 
-def test_a_folder_that_only_has_such_names_is_its_owners():
+def test_folder_with_matching_names_but_other_content_belongs_to_the_user():
     assert folder({"packs": b"", "signing.key": b"-----BEGIN PGP PRIVATE KEY"}) is None
     assert folder({"packs": b"", "meta.sqlite3": b"just a text"}) is None
 
