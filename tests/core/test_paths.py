@@ -90,7 +90,7 @@ def test_no_spelling_of_the_system_namespace_exists_and_a_peer_may_only_use_the_
 
 
 @given(st.text(max_size=40) | st.text(st.sampled_from("/./.aA%2eé b~\x7f"), max_size=12))
-def test_parsing_gives_a_normal_form_or_an_error_the_short_way_as_the_long_way(text: str) -> None:
+def test_fast_and_slow_parsing_paths_agree(text: str) -> None:
     # A leading slash too many forbids the short way without changing the meaning.
     path = outcome(text)
     assert path == outcome("/" + text) == outcome("//" + text)
@@ -101,7 +101,7 @@ def test_parsing_gives_a_normal_form_or_an_error_the_short_way_as_the_long_way(t
         assert not paths.is_system(path)
 
 
-def test_a_path_survives_its_key_and_its_url_and_keys_sort_as_lists_of_names_do() -> None:
+def test_path_round_trips_through_key_and_url_and_keys_sort_by_component() -> None:
     for path in PATHS:
         key = paths.to_key(path)
         assert paths.from_key(key) == paths.parse_key(key, allow_system=False) == path
@@ -170,7 +170,7 @@ def test_a_url_that_is_too_long_or_no_utf8_is_refused(raw: bytes) -> None:
         paths.decode(raw)
 
 
-def test_inside_means_by_whole_names() -> None:
+def test_is_inside_compares_whole_components() -> None:
     assert paths.is_inside(TreePath("/a"), TreePath("/a"))
     assert paths.is_inside(TreePath("/a/b"), TreePath("/"))
     assert not paths.is_inside(TreePath("/ab"), TreePath("/a"))
@@ -197,7 +197,7 @@ def test_inside_means_by_whole_names() -> None:
         ("/d/l", "x" * 5000, None),
     ],
 )
-def test_a_link_leads_inside_the_root_or_nowhere(
+def test_symlink_resolves_inside_the_root_or_to_none(
     link: str, target: str, found: str | None
 ) -> None:
     assert paths.resolve_link(TreePath(link), target) == found
