@@ -46,7 +46,7 @@ def test_copies_lie_in_as_many_zones_as_they_can_on_every_nodes_map_and_healthy_
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_all_nodes_hold_and_own_as_much_and_who_joins_gets_its_share_and_nobody_else_anything(
+def test_partitions_are_balanced_and_a_join_moves_copies_only_to_the_new_node(
     seed: int,
 ) -> None:
     sites, copies, nodes = history(seed)
@@ -77,7 +77,7 @@ def test_the_hash_of_ascii_is_plain_fnv_1a(text: str, value: int) -> None:
 @pytest.mark.parametrize(
     "path", ["/", "/a", "/a/b/c.txt", "/é/日本", "/\U0001f600/a\U0001f600", "/\ufeff"]
 )
-def test_a_path_is_where_the_hash_of_all_its_utf_16_units_says(path: str) -> None:
+def test_partition_is_the_hash_of_the_utf_16_code_units_of_the_path(path: str) -> None:
     assert partition_of(path) == told(path) % PARTITIONS
 
 
