@@ -24,7 +24,7 @@ def table(**folders: dict[str, object]) -> PolicyTable:
     )
 
 
-def test_of_each_thing_the_nearest_folder_that_says_anything_decides() -> None:
+def test_each_field_is_inherited_from_the_nearest_folder_that_sets_it() -> None:
     known = table(
         a={"consistency": "quorum", "writers": (7,)},
         a_b={"conflicts": "newest"},
@@ -36,14 +36,14 @@ def test_of_each_thing_the_nearest_folder_that_says_anything_decides() -> None:
     assert known.at(TreePath("/a/b/c/x/y")) == PathPolicy("quorum", "newest", ())
 
 
-def test_a_folder_says_nothing_of_its_neighbours() -> None:
+def test_policy_does_not_affect_sibling_folders() -> None:
     known = table(a={"conflicts": "newest"})
     for path in ("/", "/ab", "/b/a", "/a.txt"):
         assert known.at(path) == OPEN
     assert PolicyTable().at(TreePath("/a")) == OPEN
 
 
-def test_the_root_speaks_for_everything() -> None:
+def test_root_policy_applies_to_all_paths() -> None:
     known = PolicyTable([Policy(folder=TreePath("/"), conflicts="newest")])
     assert known.at(TreePath("/")).conflicts == "newest"
     assert known.at(TreePath("/a/b")).conflicts == "newest"
@@ -86,7 +86,7 @@ def test_a_folder_is_named_with_or_without_stars(text: str) -> None:
     assert to_glob(parse_folder(text)) == "/a/b/**"
 
 
-def test_everything_is_a_folder_too() -> None:
+def test_root_is_a_valid_policy_folder() -> None:
     assert {parse_folder(text) for text in ("/", "/**", "**")} == {"/"}
     assert to_glob(TreePath("/")) == "/**"
 
@@ -94,6 +94,6 @@ def test_everything_is_a_folder_too() -> None:
 @pytest.mark.parametrize(
     "text", ["/a/*.jpg", "/a*", "/a/**/b", "/{a,b}", "/a//b", "/.aeordb-system"]
 )
-def test_what_is_no_folder_is_refused(text: str) -> None:
+def test_invalid_policy_folder_is_rejected(text: str) -> None:
     with pytest.raises(AeorError):
         parse_folder(text)
