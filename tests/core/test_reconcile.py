@@ -66,7 +66,7 @@ def after(
     }.get(decision.verb, (agreed, local, remote))
 
 
-def test_doing_it_loses_no_content_that_only_one_side_has() -> None:
+def test_decision_loses_no_content_that_only_one_side_has() -> None:
     for agreed, local, remote, _, decision in decisions():
         _, here, there = after(decision, agreed, local, remote)
         beside = remote if decision.verb is Verb.UPLOAD and decision.is_conflict else None
@@ -74,7 +74,7 @@ def test_doing_it_loses_no_content_that_only_one_side_has() -> None:
         assert contents(local, remote) <= contents(here, there, beside, agreed), decision
 
 
-def test_once_done_there_is_nothing_left_to_do() -> None:
+def test_reconciling_again_after_the_action_does_nothing() -> None:
     for *states, policy, decision in decisions():
         again = reconcile(*after(decision, *states), policy)
         assert again == decision if decision.verb is Verb.KEEP else again.verb is Verb.NOTHING, (
@@ -107,7 +107,7 @@ def test_only_what_is_as_agreed_is_deleted() -> None:
 
 
 @pytest.mark.parametrize("policy", POLICIES, ids=str)
-def test_a_direction_is_never_left(policy: Policy) -> None:
+def test_decision_respects_the_sync_direction(policy: Policy) -> None:
     verbs = {decision.verb for *_, its, decision in decisions() if its == policy}
     pulls, pushes = policy.direction is not Direction.PUSH, policy.direction is not Direction.PULL
     assert (Verb.DOWNLOAD in verbs, Verb.UPLOAD in verbs) == (pulls, pushes)
