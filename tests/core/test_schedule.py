@@ -23,7 +23,7 @@ def ms(*when: int) -> int:
         ("0 12 * * MON", (2026, 11, 21, 15, 0), (2026, 11, 23, 12, 0)),
     ],
 )
-def test_it_is_due_at_the_next_moment_that_fits_and_not_at_this_one(
+def test_next_run_is_strictly_after_the_given_time(
     expression: str, after: tuple[int, ...], due: tuple[int, ...]
 ) -> None:
     assert next_ms(check_schedule(expression), ms(*after)) == ms(*due)
@@ -32,7 +32,7 @@ def test_it_is_due_at_the_next_moment_that_fits_and_not_at_this_one(
 @pytest.mark.parametrize(
     "bad", ["", "x", "0 3 * *", "60 * * * *", "0 0 31 2 *", "* * * * * *", "0 3 * * *" * 99]
 )
-def test_what_is_no_schedule_is_refused(bad: str) -> None:
+def test_invalid_schedule_is_rejected(bad: str) -> None:
     with pytest.raises(BadRequestError):
         check_schedule(bad)
 
