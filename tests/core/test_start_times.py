@@ -21,7 +21,7 @@ def test_a_time_with_its_zone_is_understood(stated: str | int) -> None:
     "stated",
     ["", "yesterday", "2026-12-20", "2026-12-20T09:30:00", "2999-01-01T00:00:00Z", -1, NOW + 1],
 )
-def test_no_other_text_silently_becomes_a_copy_of_everything(stated: str | int) -> None:
+def test_invalid_start_time_is_rejected(stated: str | int) -> None:
     with pytest.raises(BadRequestError, match="zone"):
         parse_start(stated, NOW)
 
