@@ -9,7 +9,7 @@ TEXT = "first\r\ncaf\u00e9 \u65e5\u672c\r\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
-def test_a_mark_says_how_a_file_was_saved_and_is_no_text(encoding: str) -> None:
+def test_byte_order_mark_selects_the_encoding_and_is_removed(encoding: str) -> None:
     assert decode_text(("\ufeff" + TEXT).encode(encoding)) == TEXT
     assert decode_text(TEXT.encode()) == TEXT
 
@@ -23,6 +23,6 @@ def test_a_mark_says_how_a_file_was_saved_and_is_no_text(encoding: str) -> None:
         (("\ufeff" + "a\nb\n").encode("utf-16-le") + b"\0", 3),
     ],
 )
-def test_what_is_no_text_for_certain_is_refused_with_its_line(data: bytes, line: int) -> None:
+def test_undecodable_text_is_rejected_with_its_line_number(data: bytes, line: int) -> None:
     with pytest.raises(BadRequestError, match=f"line {line} is not UTF-8 text; save the file as"):
         decode_text(data)
