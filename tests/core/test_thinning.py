@@ -34,13 +34,13 @@ def test_a_file_that_was_saved_every_minute_for_over_a_month_keeps_some_hundred_
     assert max(ages) < KEEP_MS
 
 
-def test_what_stood_for_months_stays_for_as_long_as_what_stood_for_a_minute() -> None:
+def test_retention_counts_from_the_time_of_replacement() -> None:
     old = Span(NOW - 300 * DAY_MS, NOW - 29 * DAY_MS)
     assert left({old}) == {old}
     assert left({old}, NOW + DAY_MS) == set()
 
 
-def test_with_no_time_to_keep_nothing_stays() -> None:
+def test_zero_retention_keeps_no_versions() -> None:
     assert left(saved_every(MINUTE_MS, DAY_MS), keep_ms=0) == set()
 
 
