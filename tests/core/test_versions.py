@@ -70,7 +70,7 @@ def test_an_entry_that_breaks_a_rule_is_refused(versions: tuple[Version, ...]) -
         parse_entry(encode_entry(Entry(versions)))
 
 
-def test_entries_survive_being_written_down() -> None:
+def test_entries_round_trip_through_their_encoding() -> None:
     for entry in (Entry((GOOD,)), *(states[-1] for states in histories())):
         assert decode_entry(encode_entry(entry)) == parse_entry(encode_entry(entry)) == entry
 
