@@ -21,7 +21,7 @@ def test_the_first_rule_that_matches_decides() -> None:
     assert list(map(mine.flags, ("/a/secret", "/a/x", "/b"))) == ["-" * 8, "crud----", "-" * 8]
 
 
-def test_an_empty_list_does_not_bind_and_nobody_may_do_nothing() -> None:
+def test_empty_rule_list_does_not_restrict_and_nobody_is_denied_everything() -> None:
     assert Access.of([[]]).is_everything
     assert EVERYTHING.may("/x", Op.DELETE)
     assert not NOTHING.may("/x", Op.READ)
@@ -31,7 +31,7 @@ def test_an_empty_list_does_not_bind_and_nobody_may_do_nothing() -> None:
 @pytest.mark.parametrize(
     ("path", "open_"), [("/", True), ("/assets", True), ("/assets/x", True), ("/other", False)]
 )
-def test_the_way_to_what_is_allowed_can_be_listed(path: str, *, open_: bool) -> None:
+def test_ancestors_of_allowed_paths_can_be_listed(path: str, *, open_: bool) -> None:
     assert access(*ASSETS).may_enter(path) is open_
 
 
@@ -59,7 +59,7 @@ def test_all_layers_have_to_allow() -> None:
     assert not both.may_enter("/a/c")
 
 
-def test_rules_have_a_name_that_changes_with_them() -> None:
+def test_access_digest_changes_with_the_rules() -> None:
     rules = [ASSETS, ASSETS[:1], ASSETS[::-1], [("/assets/**", "-r------")], []]
     known = [access(*some).digest for some in rules] + [NOTHING.digest]
     known.append(Access.of([ASSETS, ASSETS]).digest)
@@ -72,7 +72,7 @@ NAMES = ["a", "ab", "a.txt", "*", "**", "?", "[ab]", "{a,b}", "a*", "\\*", "*.tx
 
 
 @pytest.mark.parametrize("start", ["/", "", "!", "!/", "!!/"])
-def test_the_short_way_to_a_match_is_a_match(start: str) -> None:
+def test_fast_path_matching_agrees_with_glob_matching(start: str) -> None:
     draw = Random(start)
     for _ in range(60):
         glob = start + "/".join(draw.choices(NAMES, k=draw.randint(0, 3)))
@@ -83,12 +83,12 @@ def test_the_short_way_to_a_match_is_a_match(start: str) -> None:
 
 
 @pytest.mark.parametrize("flags", ["", "r", "rrrrrrrr", "-r--l--", "-r--l----", "CRUDLIFY"])
-def test_flags_that_are_not_flags_are_refused(flags: str) -> None:
+def test_invalid_flags_are_rejected(flags: str) -> None:
     with pytest.raises(BadRequestError):
         access(("/a", flags))
 
 
-def test_an_access_can_be_told_and_made_again() -> None:
+def test_access_round_trips_through_its_stated_rules() -> None:
     layers = [[("/a/**", "crudl---"), ("!/b", "-r------")], [("**", "-r--l---")]]
     access = Access.of(layers)
     told = [[pair for rule in layer for pair in rule.items()] for layer in access.stated]
@@ -97,7 +97,7 @@ def test_an_access_can_be_told_and_made_again() -> None:
     assert EVERYTHING.stated == []
 
 
-def test_a_path_is_held_against_each_rule_once_whatever_is_asked() -> None:
+def test_each_rule_is_evaluated_once_per_path() -> None:
     with patch.object(Glob, "matches", autospec=True, side_effect=Glob.matches) as matches:
         mine = access(("/a/*x*", "--------"), ("/a/*y*", "-r--l---"))
         assert (mine.may("/a/y", Op.LIST), mine.may("/a/y", Op.READ)) == (True, True)
