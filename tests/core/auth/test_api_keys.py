@@ -103,7 +103,7 @@ READ = KeyRule("/a/**", "-r--l---")
     ("user", "rules", "bounds"),
     [((READ,), (), ()), ((), (READ,), ()), ((), (), ((READ,),)), ((READ,), (READ,), ((READ,),))],
 )
-def test_what_a_key_opens_is_bounded_by_every_list_that_says_anything(
+def test_key_access_is_limited_by_every_nonempty_rule_list(
     user: tuple[KeyRule, ...], rules: tuple[KeyRule, ...], bounds: tuple[tuple[KeyRule, ...], ...]
 ) -> None:
     record = replace(RECORD, rules=rules, bounds=bounds)
@@ -112,7 +112,7 @@ def test_what_a_key_opens_is_bounded_by_every_list_that_says_anything(
     assert access.flags("/b") == "--------"
 
 
-def test_what_merely_binds_a_user_grants_nothing() -> None:
+def test_user_bounds_grant_nothing() -> None:
     other = replace(RECORD, user_id=ID)
     ruled = replace(other, rules=(KeyRule("**", "crudl---"),))
     leaning = replace(ruled, leans_on_user=True)
@@ -152,7 +152,7 @@ def test_a_faulty_rule_is_named(rule: dict[str, str], word: str) -> None:
         read_rules([{"**": "--------"}, rule])
 
 
-def test_there_are_not_too_many() -> None:
+def test_number_of_rules_is_limited() -> None:
     assert len(read_rules([{"/a": "--------"}] * 100)) == 100
     with pytest.raises(BadRequestError, match="100"):
         read_rules([{"/a": "--------"}] * 101)
@@ -172,7 +172,7 @@ def test_rules_that_take_long_to_match_are_refused_and_stored_ones_stay(globs: l
     assert Access.of([[(glob, "-r--l---") for glob in globs]]).may("/team/x", Op.READ) is False
 
 
-def test_a_hundred_rules_as_people_write_them_are_light() -> None:
+def test_a_hundred_typical_rules_are_within_the_match_cost_limit() -> None:
     some = ["**/*.jpeg", "/projects/*/reports/**", "/logs/????-??-??/*.log", "**/node_modules/**"]
     assert len(read_rules([{glob: "-r--l---"} for glob in some * 25])) == 100
     assert read_rules([{"**/*-????-??-??.{csv,json}": "-r--l---"}])
