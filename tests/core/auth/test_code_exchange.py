@@ -27,13 +27,13 @@ def test_with_one_code_each_side_opens_what_the_other_sealed_and_nothing_else() 
 
 
 @pytest.mark.parametrize("other", [Code(7, "river-lake"), Code(8, "river-lamp")])
-def test_with_another_code_nothing_opens(other: Code) -> None:
+def test_decryption_fails_with_a_different_code(other: Code) -> None:
     host, guest = exchanged(CODE, other)
     assert host.open(guest.seal(b"x")) is None
     assert guest.open(host.seal(b"x")) is None
 
 
-def test_what_is_no_message_is_refused() -> None:
+def test_invalid_exchange_message_is_rejected() -> None:
     mine = Exchange(CODE, is_host=True, random=os.urandom).message
     for message in (b"", b"A" * 32, b"A" + bytes(32), b"A" + b"\xff" * 32, b"X" * 33, mine):
         with pytest.raises(BadRequestError):
