@@ -28,7 +28,7 @@ def test_a_misspelt_word_is_named_with_the_one_that_was_meant() -> None:
 
 
 @pytest.mark.parametrize("typed", ["", "7", "7-river", "river-lamp", "7-river-lamp-x", "aeor_k_1"])
-def test_what_is_no_code_is_refused(typed: str) -> None:
+def test_invalid_code_is_rejected(typed: str) -> None:
     assert not looks_like_code(typed)
     with pytest.raises(BadRequestError, match="a number and two words"):
         Code.parse(typed)
