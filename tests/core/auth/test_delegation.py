@@ -63,7 +63,7 @@ def test_root_with_rules_passes_on_no_more_to_a_user(seed: int) -> None:
 
 
 @SEEDS
-def test_what_two_nodes_made_of_a_key_is_no_wider_than_either(seed: int) -> None:
+def test_merged_key_record_allows_no_more_than_either_version(seed: int) -> None:
     draw = Random(seed)
     for count in (1, 2, 2, 3, 4) * 3:
         records = [
@@ -97,7 +97,7 @@ def test_a_user_without_anything_cannot_grant_it_to_themselves() -> None:
     assert access_of(grandchild).is_nobody
 
 
-def test_a_chain_through_too_many_hands_ends() -> None:
+def test_delegation_chain_length_is_limited() -> None:
     maker = key(1, rules=(KeyRule("/0/**", "crudlify"),))
     for number in range(2, 2 + delegation.MAX_BOUNDS):
         own = (KeyRule(f"/{number}/**", "crudlify"),)
@@ -107,7 +107,7 @@ def test_a_chain_through_too_many_hands_ends() -> None:
         delegation.inherit(key(99), maker)
 
 
-def test_the_same_rules_again_are_no_further_bound() -> None:
+def test_duplicate_rules_add_no_further_bound() -> None:
     own = (KeyRule("/a/**", "crudlify"),)
     maker = key(1, rules=own)
     for number in range(2, 100):
@@ -118,7 +118,7 @@ def test_the_same_rules_again_are_no_further_bound() -> None:
 @pytest.mark.parametrize(
     ("makers", "found"), [({1: 0, 2: 1, 3: 2, 4: 1, 5: 0, 6: 5}, {2, 3, 4}), ({1: 2, 2: 1}, {2})]
 )
-def test_descendants_are_found_through_all_hands_also_if_they_claim_to_have_made_each_other(
+def test_descendants_are_found_transitively_even_with_cycles(
     makers: dict[int, int], found: set[int]
 ) -> None:
     records = [key(number, made_by=UUID(int=by) if by else None) for number, by in makers.items()]
@@ -128,7 +128,7 @@ def test_descendants_are_found_through_all_hands_also_if_they_claim_to_have_made
 @pytest.mark.parametrize(
     ("days", "lives"), [(None, 730), (0, 1), (-5, 1), (1, 1), (3650, 3650), (10**9, 3650)]
 )
-def test_the_life_of_a_key_is_brought_into_range(days: int | None, lives: int) -> None:
+def test_key_lifetime_is_clamped(days: int | None, lives: int) -> None:
     assert delegation.expiry_ms(NOW, days) == NOW + lives * 86_400_000
     # Who is not told the time yet makes keys that last all the same.
     assert delegation.expiry_ms(1000, days) > EARLIEST_MS
