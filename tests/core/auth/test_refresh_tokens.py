@@ -41,7 +41,7 @@ def test_a_token_has_the_form_of_the_wire() -> None:
     "text",
     ["", "aeor_r_", "aeor_k_" + "0" * 64, "aeor_r_" + "0" * 63, "aeor_r_" + "G" * 64, "\ud800"],
 )
-def test_what_is_no_token_is_refused_as_any_bad_one(text: str) -> None:
+def test_malformed_token_gets_the_same_error_as_any_invalid_token(text: str) -> None:
     with pytest.raises(UnauthorizedError, match=refresh_tokens.invalid_token_error().message):
         RefreshToken.parse(text)
 
@@ -78,7 +78,7 @@ def test_a_token_gives_the_same_next_one_again_and_that_stays_good() -> None:
     assert refresh_tokens.rotate(chain, token(1), token(2), NOW + 59_000, NOW + YEAR) == chain
 
 
-def test_what_follows_a_token_is_known_to_who_has_the_secret_only() -> None:
+def test_successor_token_depends_on_the_cluster_secret() -> None:
     following = refresh_tokens.successor(token(1), b"s" * 32)
     assert following == refresh_tokens.successor(token(1), b"s" * 32)
     assert following.name == token(1).name
@@ -99,7 +99,7 @@ def test_after_another_secret_the_one_that_was_given_first_is_a_used_one() -> No
     assert token_status(chain, token(3), NOW + LIFE_MS) is GOOD
 
 
-def test_a_token_renewed_on_two_nodes_at_once_goes_on_with_the_one_both_gave() -> None:
+def test_concurrent_refresh_on_two_nodes_yields_the_same_valid_token() -> None:
     here, there = (
         refresh_tokens.rotate(chain_of(1), token(1), token(2), NOW + late, NOW + YEAR)
         for late in (0, 9)
