@@ -42,6 +42,6 @@ def test_a_serial_is_read_as_any_program_prints_it(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "x", "12g4", "1" * 41, "-5", "1_0", "٣"])
-def test_what_is_no_serial_is_refused(text: str) -> None:
+def test_invalid_serial_is_rejected(text: str) -> None:
     with pytest.raises(BadRequestError, match="not a certificate serial number"):
         parse_serial(text)
