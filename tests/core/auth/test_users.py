@@ -40,7 +40,7 @@ def test_a_record_comes_back_as_it_was_written() -> None:
 
 
 @pytest.mark.parametrize("email", ["ada@example.org", "a+b@x"])
-def test_addresses_are_shaped_like_one(email: str) -> None:
+def test_valid_email_addresses_are_accepted(email: str) -> None:
     assert users.check_email(email) == email
 
 
@@ -51,7 +51,7 @@ def test_a_name_has_one_spelling() -> None:
 
 
 @pytest.mark.parametrize("email", ["", "ada", "@x", "ada@", "a b@x", "a@x\n", "a" * 254 + "@x"])
-def test_what_is_no_address_is_refused(email: str) -> None:
+def test_invalid_email_address_is_rejected(email: str) -> None:
     with pytest.raises(BadRequestError):
         users.check_email(email)
 
@@ -63,7 +63,7 @@ def test_tags_are_kept_once_each() -> None:
             users.check_tags(bad)
 
 
-def test_the_older_of_two_with_one_name_has_it() -> None:
+def test_older_user_keeps_a_duplicate_name() -> None:
     other = replace(ADA, user_id=UUID(int=2), username="ADA", created_at=2)
     assert users.duplicates([other, ADA]) == {other.user_id}
     same_time = replace(other, created_at=1)
