@@ -57,7 +57,9 @@ def reference(target: Any, patch: Any) -> Any:
 
 
 @pytest.mark.parametrize(("document", "patch", "result"), RFC_CASES)
-def test_rfc_7396_examples_give_the_expected_results(document: str, patch: str, result: str) -> None:
+def test_rfc_7396_examples_give_the_expected_results(
+    document: str, patch: str, result: str
+) -> None:
     assert merge_patch(document.encode(), patch.encode()).decode() == result
 
 

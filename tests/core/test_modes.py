@@ -16,9 +16,7 @@ from aeorsync.core import modes
         (0o711, "text/plain;mode=600", 0o600),
     ],
 )
-def test_copy_is_no_more_readable_than_the_original(
-    mode: int, kept: str, copy: int
-) -> None:
+def test_copy_is_no_more_readable_than_the_original(mode: int, kept: str, copy: int) -> None:
     closed = modes.closed_by(mode)
     assert modes.close("text/plain", closed) == kept
     assert modes.media_type(kept) == "text/plain"

@@ -31,7 +31,7 @@ REPLACED = {
 
 
 @pytest.mark.parametrize(("old", "new", "found"), REPLACED.values(), ids=REPLACED)
-def test_a_chunk_replaced_what_lay_where_it_lies(
+def test_delta_base_is_the_old_chunk_at_the_same_position(
     old: str, new: str, found: dict[str, str]
 ) -> None:
     assert named(old, new) == found
@@ -43,7 +43,7 @@ def test_a_chunk_that_was_cut_elsewhere_replaced_both_that_it_overlaps() -> None
     assert find_replaced(old, new, {b"X"}) == {b"X": (b"b", b"c")}
 
 
-def test_only_what_is_wanted_is_told() -> None:
+def test_bases_are_returned_only_for_wanted_chunks() -> None:
     assert find_replaced(chunks("abc"), chunks("XbY"), {b"Y"}) == {b"Y": (b"c",)}
 
 
