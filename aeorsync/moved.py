@@ -1,13 +1,14 @@
-"""Keeps what the library takes and gives importable from where earlier releases had it.
+"""Keeps the library and the protocol importable under the names that earlier releases used.
 
-New programs import all of it from `aeorsync`. What only a server uses has no such rows.
+New programs import everything from `aeorsync`. Modules that only the server or the command line
+uses are internal, and have no entries here.
 """
 
+import sys
 from importlib import import_module
-from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Final
+from typing import Any, Final
 
 _MOVED: Final = {
     "aeorsync.client.calling": "aeorsync.client.call",
@@ -17,6 +18,7 @@ _MOVED: Final = {
     "aeorsync.client.keyring": "aeorsync.client.calls.keys",
     "aeorsync.client.listening": "aeorsync.client.calls.events",
     "aeorsync.client.nodes": "aeorsync.client.calls.server",
+    "aeorsync.client.private.notes": "aeorsync.client.private.deletion_records",
     "aeorsync.client.reading": "aeorsync.client.calls.reading",
     "aeorsync.client.syncing": "aeorsync.client.calls.syncing",
     "aeorsync.client.trees": "aeorsync.client.calls.trees",
@@ -34,27 +36,132 @@ _MOVED: Final = {
     "aeorsync.wire.recipes": "aeorsync.wire.deltas",
     "aeorsync.wire.terms": "aeorsync.wire.peers",
 }
-"""Where a module was, and where its names are now."""
+"""Maps the former path of a module to its current path."""
 _RENAMED: Final = {
-    "aeorsync.client.calling": {"Pauses": "Backoff"},
-    "aeorsync.client.uploading": {"Taker": "ChunkTarget"},
-    "aeorsync.client.writing": {"Local": "LocalFile", "Wish": "WriteOptions"},
-    "aeorsync.wire.encoding": {"Inflater": "Decompressor", "Squeezer": "Compressor"},
+    "aeorsync.client.call": {
+        "LAST_PAUSE_S": "MAX_PAUSE_S",
+        "LONG_S": "LONG_TIMEOUT_S",
+        "MAX_ANSWER": "MAX_RESPONSE_SIZE",
+        "Pauses": "Backoff",
+        "place": "url_path",
+        "print_query": "format_query",
+        "wish_for": "consistency_headers",
+        "wish_for_one": "call_consistency_headers",
+    },
+    "aeorsync.client.calls.changes": {
+        "pages": "diff_pages",
+    },
+    "aeorsync.client.calls.chunk_frames": {
+        "Along": "ChunkProducer",
+        "MAX_SENT": "MAX_BATCH_SIZE",
+        "each": "iterate_async",
+        "flowing": "stream_body",
+        "lumps": "coalesce",
+    },
+    "aeorsync.client.calls.downloading": {
+        "GetCalls": "DownloadCalls",
+        "Partial": "PartialDownload",
+    },
+    "aeorsync.client.calls.events": {
+        "SILENCE_S": "IDLE_TIMEOUT_S",
+    },
+    "aeorsync.client.calls.reading": {
+        "entry_of": "entry_from_headers",
+        "missing": "explain_not_found",
+    },
+    "aeorsync.client.calls.sources": {
+        "opened": "open_source",
+    },
+    "aeorsync.client.calls.syncing": {
+        "MAX_ASKED": "MAX_SEEN_VERSIONS",
+        "MAX_SENT": "MAX_BATCH_SIZE",
+    },
+    "aeorsync.client.calls.trees": {
+        "MAX_COUNTED": "MAX_OFFSET_PAGE_ROWS",
+    },
+    "aeorsync.client.calls.uploading": {
+        "Cutter": "ChunkBatcher",
+        "Taker": "ChunkTarget",
+        "plain_of": "uncompressed_bytes",
+        "squeezed": "pack_all",
+    },
+    "aeorsync.client.calls.writing": {
+        "Local": "LocalFile",
+        "Wish": "WriteOptions",
+    },
+    "aeorsync.client.past": {
+        "versions_of": "merge_versions",
+    },
+    "aeorsync.client.private.deletion_records": {
+        "DeletionNotes": "DeletionRecords",
+        "Noting": "RecordChanges",
+    },
+    "aeorsync.client.private.past": {
+        "PrivatePast": "PrivateHistoryCalls",
+    },
+    "aeorsync.client.private.pieces": {
+        "Splitter": "PieceSplitter",
+        "forged": "forged_error",
+    },
+    "aeorsync.client.private.renewal": {
+        "Begun": "UnlockedFolder",
+        "Renewed": "RenewalResult",
+    },
+    "aeorsync.client.private.roots": {
+        "Roots": "PrivateRootFinder",
+    },
+    "aeorsync.client.private.server": {
+        "BACK": "REPLAYED",
+        "visible_of": "winning_version",
+    },
+    "aeorsync.client.private.store": {
+        "FRESH_S": "RECORD_CACHE_S",
+        "SHORT": "SMALL_VERSION_SIZE",
+        "State": "VersionSelector",
+        "Store": "EncryptedStore",
+        "each": "map_concurrently",
+        "flawed": "authentication_error",
+        "genuine": "require_authentic",
+    },
+    "aeorsync.client.private.vault": {
+        "Member": "StoredSlot",
+        "mend_sign": "repair_marker",
+        "require_room": "require_unused_path",
+    },
+    "aeorsync.client.private.writing": {
+        "Told": "ListedEntry",
+        "deletion": "delete_change",
+    },
+    "aeorsync.wire.compression": {
+        "Inflater": "Decompressor",
+        "Squeezer": "Compressor",
+    },
 }
-"""What their names were."""
+"""For each current module, maps the former names of its contents to their current names."""
+
+
+def add_released_names(module_name: str) -> None:
+    """Define the former names of a module's contents. The module calls this on its last line.
+
+    The type checker does not see these aliases, so our own code cannot use them.
+    """
+    names = vars(sys.modules[module_name])
+    names.update({old: names[new] for old, new in _RENAMED[module_name].items()})
 
 
 def find(name: str) -> ModuleSpec | None:
-    """Return how to load a module that has moved; None if there never was such a one."""
-    return ModuleSpec(name, _Alias()) if name in _MOVED else None
+    """Return the import specification of a module that has moved, or None for any other name."""
+    loader: Any = _AliasLoader()  # its base class, `importlib.abc.Loader`, is slow to import
+    return ModuleSpec(name, loader) if name in _MOVED else None
 
 
-class _Alias(Loader):
-    """Makes a module of the names that are elsewhere now."""
+class _AliasLoader:
+    """Loads a former module path as a copy of the current module's public names."""
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        """Let Python create an empty module."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Fill the module."""
-        now = vars(import_module(_MOVED[module.__name__]))
-        found = {name: thing for name, thing in now.items() if not name.startswith("_")}
-        was = _RENAMED.get(module.__name__, {})
-        vars(module).update(found | {old: now[new] for old, new in was.items()})
+        """Copy the public names into the module."""
+        current = vars(import_module(_MOVED[module.__name__]))
+        vars(module).update({name: current[name] for name in current if not name.startswith("_")})

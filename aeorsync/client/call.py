@@ -39,6 +39,7 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import (
     CALL_TIMEOUT_S,
@@ -373,3 +374,6 @@ def format_query(query: Query) -> str:
 
 def _format_value(value: str | int | bool) -> str:  # noqa: FBT001
     return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+add_released_names(__name__)

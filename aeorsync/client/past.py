@@ -19,6 +19,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.model import DIRECTORY, FILE, HistoryRow, Kept, Version
+from aeorsync.moved import add_released_names
 
 _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
@@ -78,3 +79,6 @@ def _version_from_retained(one: Kept) -> Version:
         author=one.author,
         content_missing=one.content_missing is True,
     )
+
+
+add_released_names(__name__)

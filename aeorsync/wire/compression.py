@@ -15,6 +15,7 @@ from enum import Enum
 from typing import Final
 
 from aeorsync.errors import BadRequestError
+from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import KIB
 
 PIECE: Final = 256 * KIB
@@ -100,3 +101,6 @@ class Decompressor:
         """Raise BadRequestError if the stream was cut off."""
         if not self._stream.eof:
             raise BadRequestError("a compressed response was cut off")
+
+
+add_released_names(__name__)

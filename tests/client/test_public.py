@@ -14,15 +14,16 @@ from aeorsync.client import AsyncClient
 
 RELEASED = {
     "aeorsync.client.asynchronous": "AsyncClient",
-    "aeorsync.client.blocking": "Client Reader",
+    "aeorsync.client.blocking": "Client LONGEST_LINE P PrivateFolder Reader T",
     "aeorsync.client.call": """
-        Backoff Call Caller FIRST_PAUSE_S IDEMPOTENT LAST_PAUSE_S LONG_S MAX_ANSWER
-        PATIENCE_S Query connect place print_query wish_for
+        Backoff C Call Caller Consistency FIRST_PAUSE_S IDEMPOTENT Items LAST_PAUSE_S LONG_S
+        MAX_ANSWER PATIENCE_S Query T connect place print_query wish_for wish_for_one
     """,
     "aeorsync.client.calling": """
-        Call Caller FIRST_PAUSE_S IDEMPOTENT LAST_PAUSE_S LONG_S MAX_ANSWER PATIENCE_S
-        Pauses Query connect place print_query
+        Call Caller FIRST_PAUSE_S IDEMPOTENT LAST_PAUSE_S LONG_S MAX_ANSWER PATIENCE_S Pauses Query
+        connect place print_query
     """,
+    "aeorsync.client.calls.changes": "pages",
     "aeorsync.client.calls.chunk_frames": """
         Along END HEADER MAX_SENT batches each flowing frames lumps
     """,
@@ -30,11 +31,13 @@ RELEASED = {
     "aeorsync.client.calls.downloading": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.calls.events": "CONNECTED DISCONNECTED EventCalls SILENCE_S",
     "aeorsync.client.calls.keys": "KeyCalls",
+    "aeorsync.client.calls.moments": "Moment MomentCalls version_of",
     "aeorsync.client.calls.queries": "Between Kind QueryCalls",
     "aeorsync.client.calls.reading": "Download ReadCalls entry_of missing",
     "aeorsync.client.calls.searching": "SearchCalls",
     "aeorsync.client.calls.server": "Json NodeCalls",
     "aeorsync.client.calls.snapshots": "VersionCalls",
+    "aeorsync.client.calls.sources": "LocalFile Source opened",
     "aeorsync.client.calls.syncing": "MAX_ASKED MAX_CHECKED PACKED_FROM SyncCalls",
     "aeorsync.client.calls.trees": "Entries MAX_COUNTED MAX_ROWS Sort TreeCalls",
     "aeorsync.client.calls.uploading": """
@@ -44,6 +47,7 @@ RELEASED = {
         LocalFile OnConflict PIECE Progress SMALL Source WriteCalls WriteOptions
     """,
     "aeorsync.client.conflicts": "ConflictCalls Conflicts",
+    "aeorsync.client.flow": "Flow T",
     "aeorsync.client.folder_client": "FolderClient",
     "aeorsync.client.getting": "GetCalls Partial Progress TEMP_PREFIX",
     "aeorsync.client.keeping": "FolderClient",
@@ -51,23 +55,48 @@ RELEASED = {
     "aeorsync.client.listening": "CONNECTED EventCalls SILENCE_S",
     "aeorsync.client.model": """
         Change Conflict ConflictVersion Copied DIRECTORY Entry Event FILE Fork Found History
-        HistoryRow Key Kind Match Page Promoted Resolved Restored SYMLINK Snapshot Snippet
-        Trashed Unanswered Undeleted Written to_json
+        HistoryRow Key Kind Match Page Promoted PublicLink Resolved Restored SYMLINK Snapshot
+        Snippet Trashed Unanswered Undeleted Version Written to_json
     """,
     "aeorsync.client.nodes": "Json NodeCalls",
+    "aeorsync.client.past": "versions_of",
+    "aeorsync.client.private.folder": "AsyncPrivateFolder",
+    "aeorsync.client.private.notes": "DeletionNotes Noting",
+    "aeorsync.client.private.past": "FORGED PAUSE_MS PrivatePast",
+    "aeorsync.client.private.pieces": "BATCH Pieces PrivateDownload Splitter forged",
+    "aeorsync.client.private.reading": "PrivateReads require_match",
+    "aeorsync.client.private.renewal": "Begun Renewed begin renew",
+    "aeorsync.client.private.roots": "Roots find_root has_rules roots_in store_of",
+    "aeorsync.client.private.server": "BACK NO_SEAL PrivateServer visible_of written_again",
+    "aeorsync.client.private.store": """
+        A FRESH_S ForgedEntry NOW SHORT Sealed State Store T each entry_of flawed genuine
+    """,
+    "aeorsync.client.private.vault": """
+        FIRST Member RECOVERY add_slot as_chunk create generate_passphrase ids_of list_changes
+        list_files mend_sign open_slots owner parse_kdf read_chunks read_kdf read_keys read_small
+        remove_slots require_key require_room unlock
+    """,
+    "aeorsync.client.private.writing": """
+        Change MAX_CHANGES PrivateWrites Step Told deepest_first deletion
+    """,
     "aeorsync.client.reading": "Download ReadCalls entry_of missing",
     "aeorsync.client.syncing": "MAX_ASKED MAX_CHECKED MAX_SENT PACKED_FROM SyncCalls",
     "aeorsync.client.trees": "MAX_ROWS Sort TreeCalls",
     "aeorsync.client.uploading": "AHEAD BATCH Cutter Taker Upload pack plain_of",
     "aeorsync.client.versions": "VersionCalls",
     "aeorsync.client.writing": "Local OnConflict PIECE Progress SMALL Source Wish WriteCalls",
+    "aeorsync.core.chunks.chunking": "AVERAGE_CHUNK Chunker Chunking MAX_CHUNK MIN_CHUNK PLAIN",
     "aeorsync.errors": """
-        AeorError AwayError BadRangeError BadRequestError BusyError ConflictError
-        CorruptError DeniedError FailedError FullError InvalidFieldError NotFoundError
-        OverloadedError PlainError PreconditionError QuorumError RateLimitedError
-        ReadOnlyError RemovedError ReusedIdError RevokedError SilentError StaleError
-        StartupError TooLargeError TwinError UNREADABLE UnauthorizedError UnavailableError
-        UnconfirmedError UntrustedError WouldMergeError
+        AeorError AwayError BadRangeError BadRequestError BusyError ConflictError CorruptError
+        DeniedError EndedError FailedError ForgedError FullError InvalidFieldError LockedError
+        NotFoundError NotYetError OtherFolderError OverloadedError PassphraseError PlainError
+        PreconditionError QuorumError RateLimitedError ReadOnlyError RemovedError ReusedIdError
+        RevokedError SilentError StaleError StartupError TooDeepError TooLargeError TwinError
+        UNREADABLE UnauthorizedError UnavailableError UnconfirmedError UntrustedError
+        WouldMergeError
+    """,
+    "aeorsync.wire.answers": """
+        Copied Difference MomentChange Promoted Trashed Unanswered Undeleted
     """,
     "aeorsync.wire.blobs": """
         BatchReply CHUNK_PREFIX CheckReply CheckRequest CommitDelete CommitFile CommitFolder
@@ -89,66 +118,71 @@ RELEASED = {
     """,
     "aeorsync.wire.dates": "MAX_DATE parse_date print_date",
     "aeorsync.wire.deltas": """
-        Bases Delta MAX_DESCRIBED RecipesReply WANTS_TYPE encode_delta encode_parts
-        encode_recipe encode_wants join_delta parse_delta parse_parts parse_recipe
-        parse_wants
+        Bases Delta MAX_DESCRIBED RecipesReply WANTS_TYPE encode_delta encode_parts encode_recipe
+        encode_wants join_delta parse_delta parse_parts parse_recipe parse_wants
     """,
     "aeorsync.wire.encoding": "Encoding Inflater PIECE Squeezer accept accepted",
+    "aeorsync.wire.event_kinds": "KINDS MAX_LISTED OF_AEORDB OF_AEORDB_BEGIN",
     "aeorsync.wire.framing": """
         CHUNK_HEAD_SIZE Chunk Codec Decoder Frame HEAD_SIZE Kind encode encode_chunk
         encode_chunk_head parse_chunk parse_missing
     """,
     "aeorsync.wire.headers": """
-        ACKNOWLEDGED_BY ACK_TIMEOUT AT_HEADER CERTIFICATE_HEADER COMING CONSISTENCY ETag
-        ETags FROM_HEADER ID_HEADER LOOK_HEADER MAX_NS MAX_PULSE_S MODE MTIME NS_PER_MS
-        OWNER_MAY_EXECUTE PULSE READ REPEAT_HEADER RUN_HEADER SAID_HEADER parse_closed
-        parse_etags parse_mode parse_mtime parse_path parse_range print_attachment
-        print_etag print_mode print_mtime print_no_range print_path print_range read_pulse
+        ACKNOWLEDGED_BY ACK_TIMEOUT AT_HEADER CERTIFICATE_HEADER COMING CONSISTENCY ETag ETags
+        FROM_HEADER ID_HEADER LOOK_HEADER MAX_NS MAX_PULSE_S MODE MTIME NS_PER_MS OWNER_MAY_EXECUTE
+        PULSE READ REPEAT_HEADER RUN_HEADER SAID_HEADER parse_closed parse_etags parse_mode
+        parse_mtime parse_path parse_range print_attachment print_etag print_mode print_mtime
+        print_no_range print_path print_range read_pulse
     """,
     "aeorsync.wire.holding": "HeldFile HoldingReply HoldingRequest",
+    "aeorsync.wire.invitations": """
+        Guest HelloReply HelloRequest TakeReply TakeRequest Welcome local_name
+    """,
     "aeorsync.wire.limits": """
         FRAME_COST GIB KIB LOGIN_WINDOW_S MAX_ACK_TIMEOUT_S MAX_ADDRESS_LOGINS MAX_BANDWIDTH
-        MAX_BLOBS_JSON MAX_BODY MAX_CHUNK MAX_CHUNKS_BODY MAX_CHUNK_HASHES MAX_COMMIT
+        MAX_BATCH MAX_BLOBS_JSON MAX_BODY MAX_CHUNK MAX_CHUNKS_BODY MAX_CHUNK_HASHES MAX_COMMIT
         MAX_CONNECTIONS MAX_CONTENT_TYPE MAX_COPIES MAX_CYCLES MAX_DEPTH MAX_DOWNLOAD
-        MAX_DOWNLOAD_ENTRIES MAX_ERROR_BODY MAX_ETAGS MAX_FETCH MAX_FETCH_BODY
-        MAX_FETCH_ITEMS MAX_FIELDS MAX_FILE MAX_FILE_CHUNKS MAX_FILTERS MAX_FRAME MAX_HEAD
-        MAX_HEADER MAX_JSON MAX_LACKING MAX_LINK_HOPS MAX_LOGINS MAX_LOGIN_JSON MAX_MEMBERS
-        MAX_OFFERERS MAX_PAGE MAX_PAGE_BYTES MAX_PATCH MAX_QUERY_JSON MAX_RECIPES
-        MAX_RENAME_JSON MAX_STREAMS MAX_WAITING MIB
+        MAX_DOWNLOAD_ENTRIES MAX_ERROR_BODY MAX_ETAGS MAX_FETCH MAX_FETCH_BODY MAX_FETCH_ITEMS
+        MAX_FIELDS MAX_FILE MAX_FILE_CHUNKS MAX_FILTERS MAX_FRAME MAX_HEAD MAX_HEADER MAX_HELLOS
+        MAX_JSON MAX_LACKING MAX_LINK_HOPS MAX_LOGINS MAX_LOGIN_JSON MAX_MEMBERS MAX_OFFERERS
+        MAX_PAGE MAX_PAGE_BYTES MAX_PATCH MAX_QUERY_JSON MAX_RECIPES MAX_RENAME_JSON MAX_STREAMS
+        MAX_WAITING MIB
     """,
-    "aeorsync.wire.links": "ClockReply ClockRequest JoinReply JoinRequest WakeReply WakeRequest",
+    "aeorsync.wire.links": """
+        ClockReply ClockRequest JoinReply JoinRequest WakeReply WakeRequest
+    """,
     "aeorsync.wire.nodes": """
-        ANSWER_BYTES MAX_NODES NodeData NodesEnd NodesHeader NodesReply NodesRequest
-        PeerAside RepairReply RepairResult
+        ANSWER_BYTES MAX_NODES NodeData NodesEnd NodesHeader NodesReply NodesRequest PeerAside
+        RepairReply RepairResult
     """,
     "aeorsync.wire.offers": "OfferHeader OfferProblem OfferReply OfferedChunksReply",
     "aeorsync.wire.peer_events": "ClockTold Heartbeat Hello RootMoved",
     "aeorsync.wire.peers": """
-        ClockReply ClockRequest ClockTold Count CycleTold CyclesNoted CyclesTold Heartbeat
-        Hello JoinReply JoinRequest JoiningReply JoiningRequest LeaveReply LeaveRequest
-        PeerPatch PeerRequest PeerTerms RootMoved Standing Taken WakeReply WakeRequest
+        ClockReply ClockRequest ClockTold Count CycleTold CyclesNoted CyclesTold Heartbeat Hello
+        JoinReply JoinRequest JoiningReply JoiningRequest LeaveReply LeaveRequest PeerPatch
+        PeerRequest PeerTerms RootMoved Standing Taken WakeReply WakeRequest
     """,
     "aeorsync.wire.protocol": """
-        CHUNKS_HEADER Changes ChunkData ChunksReply ChunksRequest DiffEnd DiffHeader
-        DiffReply DiffRequest FRAMES_TYPE FileAdded FolderAdded Held IDS_TYPE Item LinkAdded
-        Loser NODE_HEADER NodeId PathOnly SeenReply SeenRequest pack
+        CHUNKS_HEADER Changes ChunkData ChunksReply ChunksRequest DiffEnd DiffHeader DiffReply
+        DiffRequest FRAMES_TYPE FileAdded FolderAdded Held IDS_TYPE Item LinkAdded Loser
+        NODE_HEADER NodeId PathOnly SeenReply SeenRequest pack
     """,
     "aeorsync.wire.push": "OfferHeader OfferProblem OfferReply OfferedChunksReply",
     "aeorsync.wire.recipes": """
         MAX_DESCRIBED RecipesReply encode_parts encode_recipe parse_parts parse_recipe
     """,
     "aeorsync.wire.sync": """
-        CHUNKS_HEADER Changes ChunkData ChunksReply ChunksRequest DiffEnd DiffHeader
-        DiffReply DiffRequest FRAMES_TYPE FileAdded FolderAdded Held IDS_TYPE Item LinkAdded
-        Loser NODE_HEADER NodeId PathOnly SaidFilters SeenReply SeenRequest pack
+        CHUNKS_HEADER Changes ChunkData ChunksReply ChunksRequest DiffEnd DiffHeader DiffReply
+        DiffRequest FRAMES_TYPE FileAdded FolderAdded Held IDS_TYPE Item LinkAdded Loser
+        NODE_HEADER NodeId PathOnly SaidFilters SeenReply SeenRequest pack
     """,
     "aeorsync.wire.terms": "LeaveReply LeaveRequest PeerPatch PeerRequest PeerTerms",
     "aeorsync.wire.tree_nodes": """
-        ANSWER_BYTES MAX_NODES NodeData NodesEnd NodesHeader NodesReply NodesRequest
-        PeerAside RepairReply RepairResult
+        ANSWER_BYTES MAX_NODES NodeData NodesEnd NodesHeader NodesReply NodesRequest PeerAside
+        RepairReply RepairResult
     """,
 }
-"""What could be imported of the client and the protocol, at ff8ae7e and 06b89cc0."""
+"""The importable names of the client and the protocol in ff8ae7e, 06b89cc0 and b96f12bf."""
 
 
 @pytest.mark.parametrize("module", RELEASED)

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 from aeorsync.errors import BadRequestError
+from aeorsync.moved import add_released_names
 from aeorsync.wire.sync import DiffReply
 
 
@@ -18,3 +19,6 @@ async def diff_pages(
         if not page.more:
             return
         cursor = page.root_hash
+
+
+add_released_names(__name__)

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from typing import Final
 
+from aeorsync.moved import add_released_names
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.limits import FRAME_COST, KIB, MIB
@@ -75,3 +76,6 @@ async def stream_body(
         for piece in coalesce(frames(chunks)):
             yield piece
     yield END
+
+
+add_released_names(__name__)

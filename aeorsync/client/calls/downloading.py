@@ -25,6 +25,7 @@ from aeorsync.core.hashing import content_hash, hasher
 from aeorsync.core.modes import narrow
 from aeorsync.core.versions import MAX_SIZE
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
+from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge
 from aeorsync.runtime.disk import durable
 from aeorsync.wire.headers import parse_closed
@@ -336,3 +337,6 @@ class PartialDownload:
 
 def _exists_error(path: Path) -> ConflictError:
     return ConflictError(f"{path} exists; it was left alone")
+
+
+add_released_names(__name__)

@@ -19,6 +19,7 @@ from aeorsync.errors import (
     UnavailableError,
     UntrustedError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Request
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 
@@ -152,3 +153,6 @@ class _EventData(msgspec.Struct, frozen=True):
 
     timestamp: int = 0
     payload: dict[str, Any] = {}
+
+
+add_released_names(__name__)

@@ -38,6 +38,7 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Answer, Request
 from aeorsync.wire.headers import MODE, MTIME, NS_PER_MS, parse_mode, parse_mtime
 
@@ -391,3 +392,6 @@ def explain_not_found(path: str, error: NotFoundError) -> NotFoundError:
 
 def _int_or_zero(text: str | None) -> int:
     return int(text) if text and text.isdecimal() and len(text) < 20 else 0  # noqa: PLR2004
+
+
+add_released_names(__name__)

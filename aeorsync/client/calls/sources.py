@@ -29,6 +29,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final, Protocol, TypeAlias
 
 from aeorsync.errors import StaleError
+from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge
 from aeorsync.wire.limits import MIB
 
@@ -249,3 +250,6 @@ def _wait_for(work: Any, loop: asyncio.AbstractEventLoop) -> object:  # noqa: AN
             except asyncio.CancelledError:
                 coming.cancel()
                 raise
+
+
+add_released_names(__name__)

@@ -35,6 +35,7 @@ from aeorsync.client.calls.chunk_frames import MAX_BATCH_SIZE as MAX_BATCH_SIZE 
 from aeorsync.client.flow import Flow
 from aeorsync.core.hashing import parse_hash, parse_ids
 from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
+from aeorsync.moved import add_released_names
 from aeorsync.remote import framed
 from aeorsync.remote.messages import CALL_TIMEOUT_S, Request, Stream
 from aeorsync.runtime import randomness
@@ -449,3 +450,6 @@ def _commit_result_request(op: str) -> Request:
 def _pack(file: blobs.CommitFile) -> blobs.CommitFile:
     ids = b"".join(map(bytes.fromhex, file.chunks))
     return msgspec.structs.replace(file, chunks=[], chunk_ids=ids)
+
+
+add_released_names(__name__)

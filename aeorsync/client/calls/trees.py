@@ -13,6 +13,7 @@ from aeorsync.client.call import LONG_TIMEOUT_S, Call, Caller, Consistency, Item
 from aeorsync.client.flow import Flow
 from aeorsync.client.model import Copied, Entry, Page, Trashed, Undeleted, Written
 from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.moved import add_released_names
 from aeorsync.wire.headers import CONFIRMED
 from aeorsync.wire.limits import MAX_PAGE
 
@@ -519,3 +520,6 @@ class _MoveResponse(msgspec.Struct, frozen=True):
     """The part of a move response that the client uses."""
 
     public_links: int = 0
+
+
+add_released_names(__name__)

@@ -33,6 +33,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import closed_by
 from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
+from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request, request_id_header
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
@@ -284,3 +285,6 @@ async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     while batch := await bridge.run(batcher.batch):
         yield await bridge.run(pack_all, list(batch.items()))
     await bridge.run(local.check)
+
+
+add_released_names(__name__)

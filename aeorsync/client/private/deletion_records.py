@@ -18,6 +18,7 @@ from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
 from aeorsync.core.private.seals import Deletions, History, Marked
 from aeorsync.errors import ForgedError
+from aeorsync.moved import add_released_names
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile
 from aeorsync.wire.framing import Chunk
@@ -124,3 +125,6 @@ class DeletionRecords:
         ]
         joined = [CommitDelete(path=path, base=etag) for path, (etag, _) in joins.items()]
         return RecordChanges(files, chunks, joined)
+
+
+add_released_names(__name__)

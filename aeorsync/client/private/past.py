@@ -41,6 +41,7 @@ from aeorsync.client.private.vault import as_chunk
 from aeorsync.client.private.writing import Change, ListedEntry, PrivateWrites, Step, deepest_first
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.core.undeleting import PAUSE_MS  # noqa: F401  # released under this path
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -48,6 +49,7 @@ from aeorsync.errors import (
     OtherFolderError,
     UnavailableError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
@@ -512,3 +514,6 @@ def _has_losers(now: ListedEntry | None, losers: Sequence[_Source]) -> bool:
     live = [] if now is None else [one for one in now.losers if not one.deleted]
     contents = sorted(one.target or one.content_hash or "" for one in live)
     return contents == sorted(one.target or one.content_hash or "" for one, _ in losers)
+
+
+add_released_names(__name__)

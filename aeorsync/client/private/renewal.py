@@ -44,6 +44,7 @@ from aeorsync.errors import (
     NotFoundError,
     PassphraseError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFolder, CommitLink, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -345,3 +346,6 @@ def _versions(one: ListedEntry) -> list[Loser]:
             f"{one.path} is a file and a folder; resolve that conflict, then renew again"
         )
     return [] if isinstance(one, FolderAdded) else [winning_version(one), *others]
+
+
+add_released_names(__name__)

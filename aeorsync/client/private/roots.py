@@ -15,6 +15,7 @@ from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, literal
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
+from aeorsync.moved import add_released_names
 
 if TYPE_CHECKING:
     from aeorsync.client.calls.syncing import SyncCalls
@@ -142,3 +143,6 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
 def store_of(root: str) -> str:
     """Return the path of the folder that holds the encrypted data on the node."""
     return root + layout.SUFFIX
+
+
+add_released_names(__name__)

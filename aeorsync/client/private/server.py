@@ -38,6 +38,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.deleted import PrivateDeletions
 from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.rewriting import pick_version, rewrite_commit, winning_version
+from aeorsync.client.private.rewriting import rewrite_change as written_again  # noqa: F401  # released
 from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
@@ -57,6 +58,7 @@ from aeorsync.errors import (
     PreconditionError,
     TooDeepError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.wire.blobs import (
@@ -668,3 +670,6 @@ def _without_chunks(link: LinkAdded) -> FileAdded:
         etag=link.etag,
         version=link.version,
     )
+
+
+add_released_names(__name__)

@@ -31,6 +31,7 @@ from aeorsync.errors import (
     PreconditionError,
     UnavailableError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MIB
@@ -365,3 +366,6 @@ async def map_concurrently(act: Callable[[A], Awaitable[T]], some: Iterable[A]) 
 
     await task_group(*(work() for _ in range(_CONCURRENCY)))
     return [found[number] for number in sorted(found)]
+
+
+add_released_names(__name__)

@@ -42,6 +42,7 @@ from aeorsync.errors import (
     PreconditionError,
     UnavailableError,
 )
+from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk, Codec
@@ -354,3 +355,6 @@ async def read_small(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, 
         if name not in chunks:
             raise UnavailableError(f"the node cannot give {path} just now; nothing was changed")
     return {path: chunks[name] for path, name in names.items()}
+
+
+add_released_names(__name__)

@@ -24,6 +24,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.private.seals import strip_mark
 from aeorsync.core.versions import MAX_TARGET, clamp_mtime
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
+from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge
 from aeorsync.wire.blobs import (
     CommitDelete,
@@ -366,3 +367,6 @@ def _batches(steps: Iterable[Step]) -> Iterator[list[Change]]:
         pieces += more
     if some:
         yield some
+
+
+add_released_names(__name__)

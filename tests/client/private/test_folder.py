@@ -9,6 +9,7 @@ from random import Random
 import pytest
 
 from aeorsync import (
+    AsyncClient,
     BadRequestError,
     Client,
     CommitFile,
@@ -388,3 +389,7 @@ def test_a_file_in_conflict_with_its_deletion_is_not_forged(client, diary, folde
     diary.delete(path, base=seen)
     assert any(one.deleted for one in diary.conflict(path).versions)
     assert client.private(folder, passphrase="sesame").read(path) == b"a"
+
+
+def test_private_folder_is_an_instance_of_async_client_as_in_earlier_releases(diary):
+    assert isinstance(diary.inner, AsyncClient)
