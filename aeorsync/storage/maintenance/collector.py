@@ -169,7 +169,7 @@ class Collector:
             terms = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
             run = _Run(self._repository, terms, self._is_stopped, progress, check, self._give_up)
             if dry_run:
-                return run.look()
+                return run.dry_run_report()
             kept = KeptSince(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
             record_cutoffs(self._repository, kept)
             room.is_pressed = False
@@ -229,7 +229,7 @@ class _Run:
     def _store(self) -> Store:
         return self.repository.store
 
-    def look(self) -> Collected:
+    def dry_run_report(self) -> Collected:
         """Report the garbage without changing anything."""
         self._held_back = self._store.objection()
         self._mark()
