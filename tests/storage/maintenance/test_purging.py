@@ -313,7 +313,7 @@ def test_it_goes_on_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) 
         fill(node, clock)
         snapshot(node, "monday")
         purge(node)
-    for step in ("Repository.forget", "take_out", "Collector.run"):
+    for step in ("Repository.forget", "remove_purged_versions", "Collector.run"):
         crash = patch(f"{Purging.__module__}.{step}", side_effect=UnavailableError("it ends here"))
         with closing(open_repository(tmp_path, 1, clock)) as node:
             with crash, pytest.raises(UnavailableError, match="ends here"):
