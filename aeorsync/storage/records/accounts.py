@@ -33,10 +33,12 @@ from aeorsync.storage.tree.private_folders import has_store
 SHAPE = Shape("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
 KEYS = SHAPE.path
 MAX_KEYS = 1000
-"""Most keys of one user, expired and revoked ones included until `Accounts.sweep` removes them,
-except public links. Of root's keys, only those count that were made with a limited key."""
+"""Maximum number of keys per user.
+
+Expired and revoked keys count until `Accounts.sweep` removes them, except public links. Root's
+keys count only if they were created with a limited key."""
 MAX_NEW = api_keys.MAX_RECORD // 4
-"""Most bytes of a new record. It may grow beyond that when two nodes change it at once."""
+"""Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
 DAY_MS = 86_400_000
 KEPT_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
@@ -51,15 +53,15 @@ SESSION_KEPT_MS = DAY_MS
 
 
 class Accounts:
-    """The API keys in the present tree, and those of this node's identity file."""
+    """The API keys in the current tree and in this node's identity file."""
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """``given`` are the keys of the identity file, valid on this node only."""
         self._keys = Register(repository, SHAPE)
         self._given = given
         self.users = Users(repository)
-        self.chains = LoginSessions(repository)  # the login sessions that were begun with keys
-        self.public_links = PublicLinks(self._keys)  # those keys that are public links
+        self.chains = LoginSessions(repository)  # login sessions started with these keys
+        self.public_links = PublicLinks(self._keys)  # the keys that are public links
 
     def save(self, record: KeyRecord) -> "Future[None]":
         """Write a key record; it replicates to all nodes."""
@@ -100,13 +102,13 @@ class Accounts:
         return access.with_private_folders(self._has_store)
 
     def _has_store(self, root: TreePath) -> bool:
-        # A damaged part of the tree must not lock a key out of the other parts.
+        # Damage to one part of the tree must not block a key's access to other parts.
         with suppress(CorruptError), self._keys.repository.view() as view:
             return has_store(view, root)
         return False
 
     def family(self, record: KeyRecord) -> UUID:
-        """Return the id of the key that root has given out, and that this one was made from."""
+        """Return the id of the root-issued key from which this key descends."""
         for _ in range(MAX_KEYS):
             maker = None if record.made_by is None else self.by_id(record.made_by)
             if maker is None or (maker.user_id == ROOT and not maker.is_limited):
@@ -124,12 +126,13 @@ class Accounts:
     def add(
         self, record: KeyRecord, maker: UUID | None = None, by: Intent = OURS
     ) -> "Future[KeyRecord]":
-        """Write a new key, which inherits the limits that its maker has in that commit.
+        """Write a new key, which inherits the limits that its parent key has in that commit.
 
-        ``maker`` is None for root without a key. Refuses rules that are too slow to match with the
-        inherited ones (`BadRequestError`), and a user who has too many keys (`ConflictError`). The
-        future has the record as it was written, or tells that the rules are too long, that there
-        are too many makers between root and this key, or that the user or the maker is gone.
+        ``maker`` is the parent key, or None for root without a key. Raises `BadRequestError` if
+        the rules, combined with the inherited rules, are too slow to match. Raises `ConflictError`
+        if the user has too many keys. The future returns the record as written. It fails if the
+        rules are too long, if the delegation chain from root is too long, or if the user or the
+        parent key is gone.
         """
         maker_record = None if maker is None else self.by_id(maker)
         if record.user_id != ROOT or (maker_record is not None and maker_record.is_limited):
@@ -153,10 +156,10 @@ class Accounts:
     def change(
         self, key_id: UUID, change: Callable[[KeyRecord], KeyRecord], by: Intent = OURS
     ) -> "Future[KeyRecord]":
-        """Replace the record of a key by what ``change`` makes of the current one.
+        """Apply ``change`` to the current record of a key, and store the result.
 
         Raises `ConflictError` if the key is in the identity file of this node. The future raises
-        `NotFoundError` if there is no such key.
+        `NotFoundError` if the key does not exist.
         """
         self._require_stored(key_id)
 
@@ -173,11 +176,10 @@ class Accounts:
     def revoke(
         self, key_ids: Sequence[UUID], by: Intent = OURS, *, with_made: bool = False
     ) -> "Future[set[UUID]]":
-        """Revoke keys, and end their login sessions, in one commit.
+        """Revoke keys and end their login sessions in one commit.
 
-        ``with_made`` also revokes all that descend from them by then. The future has the keys that
-        were not revoked before. Raises `ConflictError` if a key is in the identity file of this
-        node.
+        ``with_made`` also revokes all their descendants as of that commit. The future returns the
+        newly revoked keys. Raises `ConflictError` if a key is in the identity file of this node.
         """
         for key_id in key_ids:
             self._require_stored(key_id)
@@ -305,10 +307,11 @@ def _is_idle(keys: Edit[KeyRecord], name: str, now_ms: int) -> bool:
 
 
 def _between(records: Sequence[KeyRecord], idle: set[str]) -> set[str]:
-    """Return the idle keys by which one key that stays descends from another.
+    """Return the idle keys that link a retained key to a retained ancestor.
 
-    Without them the first would not know the last, nor revoke it. A very long row goes all the
-    same, or who replaces a key by its own child every day would run out of keys.
+    Without these keys, the ancestor could not find or revoke its descendant. A very long chain is
+    deleted anyway. Otherwise, a user who replaces a key with its own child every day would reach
+    the key limit.
     """
     makers = {str(record.key_id): str(record.made_by) for record in records}
     found: set[str] = set()
@@ -349,7 +352,7 @@ def new_root_key(now_ms: int, label: str = "root") -> tuple[str, KeyRecord]:
 
 
 class Users:
-    """The users of the cluster. Blocking; safe from any thread."""
+    """The users of the cluster. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
         self.records = Register(repository, USER_SHAPE)
@@ -377,10 +380,10 @@ class Users:
     def change(
         self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = OURS
     ) -> "Future[UserRecord]":
-        """Replace the record of a user by what ``change`` makes of the current one.
+        """Apply ``change`` to the current record of a user, and store the result.
 
-        The future raises `ConflictError` if another user has the name, and `NotFoundError` if
-        there is no such user.
+        The future raises `ConflictError` if another user has the name, and `NotFoundError` if the
+        user does not exist.
         """
 
         def operation(found: Edit[UserRecord]) -> UserRecord:
@@ -408,7 +411,7 @@ def _require_free_name(found: Edit[UserRecord], wanted: UserRecord) -> None:
 
 
 class LoginSessions:
-    """The login sessions of the cluster. Blocking; safe from any thread."""
+    """The login sessions of the cluster. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
         self.records = Register(repository, SESSION_SHAPE)
@@ -465,9 +468,9 @@ class LoginSessions:
         return self.records.commit(operation)
 
     def renew(self, token: RefreshToken, until_ms: int) -> "Future[None]":
-        """Prolong a login session that a browser uses, if that is due.
+        """Extend a browser's login session if a renewal is due.
 
-        The token has to be valid; ``until_ms`` is when the key expires.
+        The token must be valid. ``until_ms`` is the expiry time of the key.
         """
 
         def operation(chains: Edit[LoginSession]) -> None:
@@ -480,7 +483,7 @@ class LoginSessions:
         return self.records.commit(operation)
 
     def end(self, token: RefreshToken) -> "Future[None]":
-        """Revoke the login session of a valid token, for ever and on all nodes."""
+        """Permanently revoke the login session of a valid token on all nodes."""
 
         def operation(chains: Edit[LoginSession]) -> None:
             chain = chains.get(token.name)
@@ -499,11 +502,11 @@ class LoginSessions:
 
 
 def _make_room(chains: Edit[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
-    """Delete the login sessions of a key refreshed longest ago, to make room for a new one.
+    """Delete a key's least recently refreshed login sessions to allow a new session.
 
-    Sessions in browsers are counted apart, so that no program signs a person out by logging in
-    often. So are revoked ones: otherwise many logins would delete the record that a session
-    was revoked, and its tokens would be accepted again.
+    Browser sessions are counted separately, so that a program that logs in often cannot sign a
+    person out. Revoked sessions are also counted separately. Otherwise, many logins would delete
+    the record of a revocation, and the session's tokens would be accepted again.
     """
     live: list[tuple[int, str]] = []
     revoked: list[tuple[int, str]] = []

@@ -32,9 +32,9 @@ from aeorsync.storage.tree.snapshot_records import DAV_READS
 SLOTS: Final = 4096
 SLOT_RECORDS: Final = 8
 MAX_CONTEXT: Final = 32
-"""Members of the longest vector in a record; any single record has to fit into a slot."""
+"""Maximum length of a version vector in a record, so that any record fits into a slot."""
 MAX_PENDING: Final = 10_000
-"""Files whose reads wait for a commit; beyond that, the oldest are dropped."""
+"""Maximum number of files with uncommitted reads. The oldest are dropped beyond this."""
 _DIGEST_BYTES: Final = 8
 
 
@@ -46,7 +46,7 @@ class Entries(Protocol):
 
 
 class Seen(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A version that a client knows."""
+    """A file version that a client has seen."""
 
     content: bytes  # digest of its content hash
     context: Vector  # empty if it is unknown or too long
@@ -56,7 +56,7 @@ class Reread(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A read that a file system driver may have made only in order to write the file."""
 
     at_ms: int
-    before: Seen  # what the client knew until then
+    before: Seen  # the version that the client had seen before
 
 
 class Displaced(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -68,7 +68,7 @@ class Displaced(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What one program knows of one path."""
+    """The record of one program's last access to one path."""
 
     file: bytes  # digest of the path
     program: bytes  # digest of the User-Agent
@@ -86,7 +86,7 @@ _decoder: Final = msgspec.msgpack.Decoder(list[Read])
 
 
 def digest(secret: bytes, data: bytes) -> bytes:
-    """Return the short hash by which the records of a key refer to a path or a content."""
+    """Return the short hash that identifies a path or content in an API key's records."""
     return blake3(secret + data).digest(_DIGEST_BYTES)
 
 
@@ -150,7 +150,7 @@ def _merge(reads: Iterable[Read]) -> list[Read]:
 
 
 def parse_slot(text: str) -> list[Read]:
-    """Return the valid records of a slot; a peer may have sent anything."""
+    """Return the valid records of a slot, which is untrusted input from a peer."""
     try:
         reads = _decoder.decode(b64decode(text))
     except (ValueError, msgspec.DecodeError):
@@ -164,7 +164,7 @@ def parse_slot(text: str) -> list[Read]:
 
 
 class PendingReads:
-    """The records of this process that are not committed yet. Safe from any thread."""
+    """The uncommitted read records of this process. Thread-safe."""
 
     def __init__(self) -> None:
         self._reads: ReadBatch = {}

@@ -1,11 +1,10 @@
-"""Finds keys of the cluster that lie among its files, where other people may read them.
+"""Finds cluster keys that are stored as ordinary files, where other users may read them.
 
-Earlier clients took the data folder of a node for files like any other: if it lay in a synced
-folder, the node's signing key was uploaded with it. Then whoever may read that folder can read and
-change everything.
+Earlier clients did not exclude a node's data folder. If it was inside a synced folder, the node's
+signing key was uploaded too. Anyone who can read that folder can then read and change everything.
 
-All paths are looked at once, by their names; from then on the feed tells of new ones. A local
-record says how far that got, so a start looks at nothing twice.
+All paths are scanned once by name. After that, the change feed reports new paths. A local record
+stores the scan position, so a restart does not repeat the scan.
 """
 
 import re
@@ -27,7 +26,7 @@ from aeorsync.storage.store.notes import Note, packed
 from aeorsync.storage.tree.views import NodeCache, View
 
 STEP: Final = 5000
-"""Paths that are looked at in one step."""
+"""Number of paths scanned per step."""
 _NAMES: Final = (b"signing.key", b"root.key", b"join.json")
 _CACHED_BYTES: Final = 1 << 20
 _MOST_BYTES: Final = 4096
@@ -53,7 +52,7 @@ class ExposedKey(msgspec.Struct, frozen=True):
 
 
 class _Position(msgspec.Struct, array_like=True):
-    """How much was looked at, and the paths that have had a key."""
+    """The scan position, and the paths that have contained a key."""
 
     epoch: int
     seq: int
@@ -77,7 +76,7 @@ class ExposedKeys:
         self.found: tuple[ExposedKey, ...] = ()
 
     def step(self) -> bool:
-        """Look at the next paths; return False if there are no more."""
+        """Scan the next batch of paths; return False if none remain."""
         position = self._position or self._known()
         if not self._repository.has_feed_since(position.epoch, position.seq):
             position = self._begin()
@@ -93,7 +92,7 @@ class ExposedKeys:
         return more
 
     def _known(self) -> _Position:
-        """Return where an earlier run ended."""
+        """Return the position that an earlier run saved."""
         position = _SEEN.read(self._repository)
         if position is None:
             return self._begin()
@@ -105,8 +104,9 @@ class ExposedKeys:
         return _Position(self._repository.epoch, self._repository.head.seq, set())
 
     def _walk(self, view: View, position: _Position, after: bytes) -> bool:
-        """Take in the next paths of the tree, and at its end those that were deleted."""
-        # With a cache of its own: the whole tree would push out of the node's what others read.
+        """Scan the next paths of the tree, and the deleted paths after the last batch."""
+        # Use a separate cache, because a full scan would evict other readers' data from the shared
+        # one.
         view = View(view.head, NodeCache(self._repository.store, _CACHED_BYTES), lambda _: None)
         items = [key for key, _ in islice(view.walk(after=after), STEP)]
         position.keys.update(filter(_is_named, items))
@@ -118,7 +118,7 @@ class ExposedKeys:
         return True
 
     def _follow(self, view: View, position: _Position) -> bool:
-        """Take in the next changes of the feed."""
+        """Scan the next changes in the feed."""
         number = min(STEP, view.head.seq - position.seq)
         if number <= 0:
             return False
@@ -128,7 +128,7 @@ class ExposedKeys:
         return position.seq < view.head.seq
 
     def _look(self, view: View, position: _Position) -> Iterator[ExposedKey]:
-        """Yield the keys that are still there, and forget the other paths."""
+        """Yield the keys that still exist, and stop tracking the other paths."""
         for key in sorted(position.keys):
             path, entry = paths.from_key(key), view.entry(key)
             contents = [] if entry is None else [one.content for one in entry.versions]
@@ -143,14 +143,14 @@ class ExposedKeys:
                     yield ExposedKey(path, _data_folder(view, path), is_valid, not is_live)
 
     def _text(self, content: Content) -> bytes:
-        """Return what a small file has; nothing if it is not here."""
+        """Return the content of a small file, or empty bytes if it is unavailable."""
         try:
             return b"".join(self._reader.read(content))
         except CorruptError:
             return b""
 
     def _opens(self, text: bytes) -> bool:
-        """Whether one of the keys in a text is good for this cluster now."""
+        """Whether any key in a text is currently valid for this cluster."""
         seeds = (SigningKey.from_text(seed.decode()) for seed in _SEED.findall(text))
         if any(seed.fingerprint == self._cluster for seed in seeds):
             return True
@@ -158,7 +158,7 @@ class ExposedKeys:
         return any(record is not None and not record.is_revoked for record in records)
 
     def _note(self, position: _Position) -> None:
-        """Record how far it got, if a start would else look at much again."""
+        """Save the scan position if a restart would otherwise repeat a lot of work."""
         if self._noted is None or position.seq - self._noted >= STEP:
             _SEEN.write(self._repository, position)
             self._noted = position.seq
@@ -173,7 +173,7 @@ def _is_key(path: TreePath, text: bytes) -> bool:
 
 
 def _data_folder(view: View, path: TreePath) -> TreePath | None:
-    """Return the data folder in which a path lies; None if it lies alone."""
+    """Return the data folder that contains a path, or None if it is not in one."""
     folder = paths.parent(path)
     names = {paths.name(one.path) for one in islice(view.children(folder), _MOST_NAMES)}
     return folder if len(names & {"lock", "meta.sqlite3", "packs"}) > 1 else None

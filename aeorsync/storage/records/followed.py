@@ -1,4 +1,4 @@
-"""Reads and writes small records, and keeps what those of a folder say until one changes."""
+"""Reads and writes small records, and caches a folder's records until one changes."""
 
 from collections.abc import Callable, Iterable
 from typing import Final, Generic, TypeVar
@@ -18,7 +18,7 @@ _MAX_RECORD: Final = 1 << 16
 
 
 class FollowedRecords(Generic[T]):
-    """What the records of a folder say. Blocking; safe from any thread."""
+    """A cached value derived from the records in a folder. Blocking and thread-safe."""
 
     def __init__(
         self,
@@ -30,11 +30,11 @@ class FollowedRecords(Generic[T]):
         also: Iterable[TreePath] = (),
         private_folders: bool = False,
     ) -> None:
-        """Read the records, and follow their changes.
+        """Read the records and subscribe to their changes.
 
-        ``read`` reads all of them, and may look into the folders ``also``. With
-        ``private_folders`` it may also check which paths are private folders. ``none`` is what the
-        records say while there is none, or the tree is damaged.
+        ``read`` reads all the records, and may also read the folders in ``also``. With
+        ``private_folders``, it may also check which paths are private folders. ``none`` is the
+        value to use while no record exists or the tree is damaged.
         """
         self._read = read
         self._age = 1
@@ -47,27 +47,27 @@ class FollowedRecords(Generic[T]):
 
     @property
     def is_fresh(self) -> bool:
-        """Whether `now` answers from memory."""
+        """Whether `now` can return the cached value."""
         return self._known[0] == self._age
 
     @property
     def has_read(self) -> bool:
-        """Whether the records could be read at any time."""
+        """Whether the records have ever been read successfully."""
         return self._known[1] is not self._none
 
     def renew(self) -> None:
-        """Have the next call of `now` read them again, though none has changed."""
+        """Invalidate the cache, so that the next call of `now` reads the records again."""
         self._known = (0, self._known[1])
 
     def now(self) -> T:
-        """Return what the records say as of the last commit."""
+        """Return the value derived from the records as of the last commit."""
         known_age, said = self._known
         # The age is read first: a change made meanwhile is read by the next call.
         if known_age != (age := self._age):
             try:
                 said = self._read()
             except CorruptError:
-                # The tree is being repaired, for which links are needed, and so these records.
+                # Repairing the tree requires peer connections, which depend on these records.
                 return said
             self._known = (age, said)
         return said
@@ -82,11 +82,11 @@ def read_record(
     parse: Callable[[bytes], T],
     most: int = _MAX_RECORD,
 ) -> T | None:
-    """Return what a record says; None if it is damaged, or something else that a peer wrote."""
+    """Parse a record; return None if it is damaged or a peer wrote invalid data."""
     if content.size > most:
         return None
-    # All nodes keep the records, so a chunk that is not here is lost. `PlainRepository.read` would
-    # ask the policies about that, and so read them to read them.
+    # All nodes store all records, so a missing chunk is lost. `PlainRepository.read` would consult
+    # the policies about it, which would recurse while the policies are being read.
     reader = FileReader(repository.borrowed)
     try:
         return parse(b"".join(reader.read(content)))
@@ -95,7 +95,7 @@ def read_record(
 
 
 def put_record(repository: PlainRepository, draft: Draft, path: TreePath, json: bytes) -> None:
-    """Write a record over all its versions."""
+    """Write a record, replacing all its versions."""
     put_file(draft, path, FileState(repository.store_small(json), "application/json"))
 
 

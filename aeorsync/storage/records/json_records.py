@@ -43,9 +43,9 @@ class Shape(Generic[R]):
 
     folder: str
     read: Callable[[bytes], R]
-    # Makes one record of several concurrent versions; the winner comes first.
+    # Merges several concurrent versions into one record. The winner is passed first.
     join: Callable[[Sequence[R]], R]
-    limit: int  # most bytes of a record
+    limit: int  # maximum size of a record in bytes
 
     @property
     def path(self) -> TreePath:
@@ -58,7 +58,7 @@ class Shape(Generic[R]):
 
 
 class Register(Generic[R]):
-    """The records of one folder. Blocking; safe from any thread."""
+    """The records in one folder. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, shape: Shape[R]) -> None:
         self.repository = repository
@@ -99,14 +99,14 @@ class Register(Generic[R]):
         return Edit(self, draft)
 
     def joined(self, entry: Entry | None) -> R | None:
-        """Return the one record of all versions, not only of the visible ones."""
+        """Return the record merged from all versions, including hidden versions."""
         if entry is None or any(version.deleted for version in entry.versions):
             return None
         winner = visible_versions(entry).winner
         others = [version for version in entry.versions if version is not winner]
         versions = [self._read(v.content) for v in (winner, *others)]
         known = [record for record in versions if record is not None]
-        # An unreadable version may have taken a permission away, so the record is not used.
+        # An unreadable version may have revoked a permission, so the record is not used.
         return self.shape.join(known) if len(known) == len(versions) else None
 
     def _read(self, content: Content) -> R | None:
@@ -136,7 +136,7 @@ class Edit(Generic[R]):
         return [one for one in names if one.startswith(start)]
 
     def all(self, start: str = "") -> list[R]:
-        """Return those of their records that can be read."""
+        """Return the readable records whose names begin with ``start``."""
         return [record for record in map(self.get, self.names(start)) if record is not None]
 
     def changed_at(self, record: str) -> int:
