@@ -170,7 +170,7 @@ class _Run:
             self._check(key, data, CURRENT)
         for key in sorted(self._conflicts):
             if self._current(key) is None:
-                text = "is listed as a conflict and is not there"
+                text = "is listed as a conflict but does not exist"
                 self.found.add("conflict", format_tree_key(key), text)
         for key, data in self._walk(head.graves, DELETED):
             self._check(key, data, DELETED, is_grave=True)
@@ -187,7 +187,7 @@ class _Run:
         try:
             trees = kept_trees(self._repository)
         except CorruptError as error:
-            self.found.add("snapshot", None, f"their list cannot be read: {error.message}")
+            self.found.add("snapshot", None, f"the snapshot list cannot be read: {error.message}")
             trees = []
         # Trees that must be complete come first, so that missing nodes they share are reported.
         for kept in sorted(trees, key=self._may_be_absent):
@@ -270,7 +270,7 @@ class _Run:
             word = "live among deletions" if is_grave else "a deletion among what is live"
             self.found.add("entry", path, f"it is {word}", where)
         if where == CURRENT and sight.losers and key not in self._conflicts:
-            self.found.add("conflict", path, "is in conflict and not listed as one")
+            self.found.add("conflict", path, "is in conflict but missing from the conflict list")
         known = frozenset() if where == CURRENT else self._contents_now(key)
         may_lack = self._repository.placement.is_limited_at(key)
         for version in entry.versions:
@@ -293,7 +293,9 @@ class _Run:
         content = version.content
         if version.kind == Kind.SYMLINK:
             if content_hash(version.target.encode()) != content.hash:
-                self.found.add("entry", path, "the link's target is not of its hash", where)
+                self.found.add(
+                    "entry", path, "the symlink's target does not match its hash", where
+                )
         elif version.deleted:
             # The chunks of a deleted file may be missing, but must not be damaged.
             if self._damaged and not self._damaged.isdisjoint(self._needed(content)):
@@ -363,7 +365,9 @@ class _Run:
             if repair:
                 self._repair()
         elif self._was_hidden:
-            self.found.add("snapshot", None, "their records are damaged, so none was looked at")
+            self.found.add(
+                "snapshot", None, "the snapshot records are damaged, so no snapshot was checked"
+            )
         for failed in self._failed:
             problem = self._problem(failed.content)
             if problem is not None:

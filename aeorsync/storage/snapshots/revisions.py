@@ -55,7 +55,7 @@ class PastRevision:
         is_limited = self._repository.placement.is_limited
         if not is_limited and self._repository.lacking([content])[0]:
             raise UnavailableError(
-                "the bytes of this file are not all on this node; ask another, or try later"
+                "this file's content is incomplete on this node; use another node, or try later"
             )
         return self._repository.read(content, start, stop)
 
@@ -69,7 +69,7 @@ class PastRevision:
 
     def _draft(self, _: Draft, /) -> Draft:
         """Return a draft of this revision that forwards edits to the current tree's draft."""
-        raise BadRequestError("the past cannot be written; make a fork of the snapshot")
+        raise BadRequestError("a past state is read-only; create a fork of the snapshot")
 
 
 class ForkRevision(PastRevision):

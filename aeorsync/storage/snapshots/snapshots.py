@@ -91,12 +91,17 @@ def check_name(name: str) -> str:
     unprintable character, has surrounding whitespace, or could be mistaken for an id or a root.
     """
     if not name or not name.isprintable() or "/" in name or name != name.strip():
-        raise BadRequestError("a name has at least one character, no slash, and no blanks around")
+        raise BadRequestError(
+            "a name must not be empty, contain a slash or an unprintable character, or begin "
+            "or end with a space"
+        )
     if len(name.encode()) > MAX_NAME or name in {".", ".."}:
-        raise BadRequestError(f"a name has at most {MAX_NAME} bytes and is not . or ..")
+        raise BadRequestError(
+            f"a name must be at most {MAX_NAME} bytes long and must not be . or .."
+        )
     is_hex = set("0123456789abcdef").issuperset(name.lower())
     if is_hex and len(name) in {16, 32, 64}:
-        raise BadRequestError("a name of 16, 32 or 64 hex digits would be taken for an id")
+        raise BadRequestError("a name of 16, 32 or 64 hex digits could be mistaken for an id")
     return name
 
 
@@ -125,7 +130,7 @@ def make_snapshot(
             continue
         if matches_current_tree(repository, draft, known):
             return known, True
-        raise ConflictError(f"there is a snapshot {name} already")
+        raise ConflictError(f"a snapshot named {name} already exists")
     return _write_snapshot(repository, draft, name=name, metadata=metadata), False
 
 
@@ -156,7 +161,7 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
     known = read_snapshots(draft.view, repository.read)
     chosen = find_record(known, text, "snapshot")
     if any(other.name == name and other.id != chosen.id for other in known):
-        raise ConflictError(f"there is a snapshot {name} already")
+        raise ConflictError(f"a snapshot named {name} already exists")
     _save(repository, draft, msgspec.structs.replace(chosen, name=name))
     return chosen
 
@@ -192,7 +197,7 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
     Raises `ConflictError` if another fork has the name.
     """
     if any(known.name == name for known in read_forks(draft.view, repository.read)):
-        raise ConflictError(f"there is a fork {name} already")
+        raise ConflictError(f"a fork named {name} already exists")
     head = draft.view.head
     root, graves, based_on = head.root.hex(), head.graves.hex(), ""
     if base:
