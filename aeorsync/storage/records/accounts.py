@@ -136,7 +136,7 @@ class Accounts:
         """
         maker_record = None if maker is None else self.by_id(maker)
         if record.user_id != ROOT or (maker_record is not None and maker_record.is_limited):
-            self._require_room(record)
+            self._check_key_limit(record)
         if maker_record is not None:
             delegation.check_inherited_match_cost(record, maker_record)
 
@@ -270,7 +270,7 @@ class Accounts:
             raise NotFoundError("the key it is made with has been revoked")
         return maker
 
-    def _require_room(self, new: KeyRecord) -> None:
+    def _check_key_limit(self, new: KeyRecord) -> None:
         keys = [
             record
             for record in self.all()
