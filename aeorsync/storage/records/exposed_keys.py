@@ -87,7 +87,7 @@ class ExposedKeys:
                 more = self._follow(view, position)
             self._position = position
             if not more:
-                self.found = tuple(self._look(view, position))
+                self.found = tuple(self._find_exposed(view, position))
                 self._note(position)
         return more
 
@@ -127,7 +127,7 @@ class ExposedKeys:
         position.epoch, position.seq = self._repository.epoch, changes[-1].seq
         return position.seq < view.head.seq
 
-    def _look(self, view: View, position: _Position) -> Iterator[ExposedKey]:
+    def _find_exposed(self, view: View, position: _Position) -> Iterator[ExposedKey]:
         """Yield the keys that still exist, and stop tracking the other paths."""
         for key in sorted(position.keys):
             path, entry = paths.from_key(key), view.entry(key)
