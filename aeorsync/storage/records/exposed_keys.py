@@ -138,7 +138,7 @@ class ExposedKeys:
                 position.keys.discard(key)
             elif texts:
                 is_live = view.live_data(key) is not None
-                is_valid = any(map(self._opens, texts))
+                is_valid = any(map(self._contains_valid_key, texts))
                 if is_live or is_valid:
                     yield ExposedKey(path, _data_folder(view, path), is_valid, not is_live)
 
@@ -149,7 +149,7 @@ class ExposedKeys:
         except CorruptError:
             return b""
 
-    def _opens(self, text: bytes) -> bool:
+    def _contains_valid_key(self, text: bytes) -> bool:
         """Whether any key in a text is currently valid for this cluster."""
         seeds = (SigningKey.from_text(seed.decode()) for seed in _SEED.findall(text))
         if any(seed.fingerprint == self._cluster for seed in seeds):
