@@ -88,7 +88,7 @@ class ExposedKeys:
             self._position = position
             if not more:
                 self.found = tuple(self._find_exposed(view, position))
-                self._note(position)
+                self._save_position(position)
         return more
 
     def _known(self) -> _Position:
@@ -157,7 +157,7 @@ class ExposedKeys:
         records = (self._accounts.find(key.decode()) for key in _ROOT_KEY.findall(text))
         return any(record is not None and not record.is_revoked for record in records)
 
-    def _note(self, position: _Position) -> None:
+    def _save_position(self, position: _Position) -> None:
         """Save the scan position if a restart would otherwise repeat a lot of work."""
         if self._noted is None or position.seq - self._noted >= STEP:
             _SEEN.write(self._repository, position)
