@@ -235,7 +235,7 @@ class Accounts:
         def operation(keys: Edit[KeyRecord]) -> tuple[int, int]:
             idle = [name for name in useless if _is_idle(keys, name, now_ms)]
             if idle:
-                idle = sorted(set(idle) - _between(keys.all(), set(idle)))
+                idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
             for name in idle:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
@@ -306,7 +306,7 @@ def _is_idle(keys: Edit[KeyRecord], name: str, now_ms: int) -> bool:
     return now_ms - changed > KEPT_MS
 
 
-def _between(records: Sequence[KeyRecord], idle: set[str]) -> set[str]:
+def _intermediate_keys(records: Sequence[KeyRecord], idle: set[str]) -> set[str]:
     """Return the idle keys that link a retained key to a retained ancestor.
 
     Without these keys, the ancestor could not find or revoke its descendant. A very long chain is
