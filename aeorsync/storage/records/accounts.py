@@ -432,7 +432,7 @@ class LoginSessions:
         )
 
         def operation(chains: Edit[LoginSession]) -> RefreshToken:
-            _make_room(chains, key_id, in_browser=in_browser)
+            _evict_oldest_sessions(chains, key_id, in_browser=in_browser)
             session = refresh_tokens.begin_session(token, key_id, chains.draft.now_ms, until_ms)
             if in_browser:
                 session = msgspec.structs.replace(session, in_browser=True)
@@ -501,7 +501,7 @@ class LoginSessions:
         return any(chain.is_revoked for name, chain in found if refresh_tokens.mark(name) == mark)
 
 
-def _make_room(chains: Edit[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
+def _evict_oldest_sessions(chains: Edit[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
     """Delete a key's least recently refreshed login sessions to allow a new session.
 
     Browser sessions are counted separately, so that a program that logs in often cannot sign a
