@@ -229,7 +229,7 @@ class Accounts:
 
         The future has the numbers of deleted login sessions and keys.
         """
-        over = [name for name, chain in self.chains.records.all() if _is_over(chain, now_ms)]
+        over = [name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)]
         useless = [name for name, record in self._keys.all() if not record.usable(now_ms)]
 
         def operation(keys: Edit[KeyRecord]) -> tuple[int, int]:
@@ -240,7 +240,7 @@ class Accounts:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
             chains = self.chains.records.edit(keys.draft)
-            ended = [name for name in over if _is_over(chains.get(name), now_ms)]
+            ended = [name for name in over if _is_expired(chains.get(name), now_ms)]
             for name in ended:
                 chains.remove(name)
             return len(ended), len(idle)
@@ -521,5 +521,5 @@ def _evict_oldest_sessions(chains: Edit[LoginSession], key_id: UUID, *, in_brows
             chains.remove(name)
 
 
-def _is_over(chain: LoginSession | None, now_ms: int) -> bool:
+def _is_expired(chain: LoginSession | None, now_ms: int) -> bool:
     return chain is not None and now_ms - chain.expires_at > SESSION_KEPT_MS
