@@ -202,7 +202,7 @@ class Accounts:
             if found.get(str(user_id)) is None:
                 raise no_user()
             found.remove(str(user_id))
-            self._revoke(keys, _of_user(keys, user_id))
+            self._revoke(keys, _key_ids_of_user(keys, user_id))
 
         return self._keys.commit(operation, by)
 
@@ -214,7 +214,7 @@ class Accounts:
         text, record = new_root_key(now_ms)
 
         def operation(keys: Edit[KeyRecord]) -> int:
-            revoked = self._revoke(keys, _of_user(keys, ROOT))
+            revoked = self._revoke(keys, _key_ids_of_user(keys, ROOT))
             keys.put(str(record.key_id), record)
             return len(revoked)
 
@@ -293,7 +293,7 @@ class Accounts:
         return next((record for record in self._given if record.key_id == key_id), None)
 
 
-def _of_user(keys: Edit[KeyRecord], user_id: UUID) -> list[UUID]:
+def _key_ids_of_user(keys: Edit[KeyRecord], user_id: UUID) -> list[UUID]:
     return [record.key_id for record in keys.all() if record.user_id == user_id]
 
 
