@@ -29,7 +29,7 @@ STEP: Final = 5000
 """Number of paths scanned per step."""
 _NAMES: Final = (b"signing.key", b"root.key", b"join.json")
 _CACHED_BYTES: Final = 1 << 20
-_MOST_BYTES: Final = 4096
+_MAX_BYTES: Final = 4096
 _MOST_NAMES: Final = 1000
 _SEED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
 _ROOT_KEY: Final = re.compile(rb"aeor_k_[0-9a-f]{16}_[0-9a-f]{64}")
@@ -132,7 +132,7 @@ class ExposedKeys:
         for key in sorted(position.keys):
             path, entry = paths.from_key(key), view.entry(key)
             contents = [] if entry is None else [one.content for one in entry.versions]
-            small = [one for one in contents if 0 < one.size <= _MOST_BYTES]
+            small = [one for one in contents if 0 < one.size <= _MAX_BYTES]
             texts = [text for text in map(self._text, small) if _is_key(path, text)]
             if not (texts or small):
                 position.keys.discard(key)
