@@ -30,7 +30,7 @@ STEP: Final = 5000
 _NAMES: Final = (b"signing.key", b"root.key", b"join.json")
 _CACHED_BYTES: Final = 1 << 20
 _MAX_BYTES: Final = 4096
-_MOST_NAMES: Final = 1000
+_MAX_NAMES: Final = 1000
 _SEED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
 _ROOT_KEY: Final = re.compile(rb"aeor_k_[0-9a-f]{16}_[0-9a-f]{64}")
 
@@ -175,5 +175,5 @@ def _is_key(path: TreePath, text: bytes) -> bool:
 def _data_folder(view: View, path: TreePath) -> TreePath | None:
     """Return the data folder that contains a path, or None if it is not in one."""
     folder = paths.parent(path)
-    names = {paths.name(one.path) for one in islice(view.children(folder), _MOST_NAMES)}
+    names = {paths.name(one.path) for one in islice(view.children(folder), _MAX_NAMES)}
     return folder if len(names & {"lock", "meta.sqlite3", "packs"}) > 1 else None
