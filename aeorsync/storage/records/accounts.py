@@ -26,11 +26,11 @@ from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFou
 from aeorsync.runtime import randomness
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.json_records import Edit, Register, Shape
+from aeorsync.storage.records.json_records import Edit, Register, RecordSchema
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_store
 
-SHAPE = Shape("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
+SHAPE = RecordSchema("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
 KEYS = SHAPE.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
@@ -43,9 +43,9 @@ DAY_MS = 86_400_000
 KEPT_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
 
-USER_SHAPE = Shape("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
+USER_SHAPE = RecordSchema("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
 USERS = USER_SHAPE.path
-SESSION_SHAPE = Shape(
+SESSION_SHAPE = RecordSchema(
     "refresh", LoginSession.from_json, refresh_tokens.join_records, refresh_tokens.MAX_RECORD
 )
 SESSION_KEPT_MS = DAY_MS

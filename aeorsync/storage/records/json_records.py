@@ -3,7 +3,7 @@
     /.aeordb-system/api-keys/<uuid>.json
 
 Records replicate by the same code as all files, so two nodes may change one at the same time. Then
-`Shape.join` makes one record of all versions, and not only of the winner: a permission that one
+`RecordSchema.join` makes one record of all versions, and not only of the winner: a permission that one
 node took away stays away, whatever the other node changed. If one version is a deletion, the
 record is deleted. Changes are made in the writer thread to the joined record, so a later change
 does not give back a permission either.
@@ -38,7 +38,7 @@ R = TypeVar("R", bound=_Record)
 
 
 @dataclass(frozen=True, slots=True)
-class Shape(Generic[R]):
+class RecordSchema(Generic[R]):
     """Describes the records of one folder."""
 
     folder: str
@@ -60,7 +60,7 @@ class Shape(Generic[R]):
 class Register(Generic[R]):
     """The records in one folder. Blocking and thread-safe."""
 
-    def __init__(self, repository: PlainRepository, shape: Shape[R]) -> None:
+    def __init__(self, repository: PlainRepository, shape: RecordSchema[R]) -> None:
         self.repository = repository
         self.shape = shape
 

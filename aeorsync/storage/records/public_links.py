@@ -25,7 +25,7 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import UNREADABLE, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.followed import FollowedRecords
-from aeorsync.storage.records.json_records import Edit, Register, Shape
+from aeorsync.storage.records.json_records import Edit, Register, RecordSchema
 from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
@@ -70,7 +70,7 @@ def _join(versions: Sequence[LinkUse]) -> LinkUse:
     return LinkUse(**{field: max(getattr(one, field) for one in versions) for field in fields})
 
 
-_USES: Final = Shape("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
+_USES: Final = RecordSchema("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
 
 
 class PublicLinks:

@@ -220,7 +220,7 @@ def test_keys_that_begin_alike_keep_their_own_chains(a: Peer) -> None:
 
 @pytest.mark.parametrize("shape", [USER_SHAPE, SESSION_SHAPE])
 def test_what_is_no_record_is_as_if_it_were_not_there(
-    node: Repository, shape: json_records.Shape
+    node: Repository, shape: json_records.RecordSchema
 ) -> None:
     for number, data in enumerate(
         [b"", b"nonsense", b"[" * 10_000, b" " * (shape.limit + 1), b"{}"]
