@@ -26,7 +26,7 @@ from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFou
 from aeorsync.runtime import randomness
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.json_records import Edit, Register, RecordSchema
+from aeorsync.storage.records.json_records import RecordEditor, Register, RecordSchema
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_store
 
@@ -140,7 +140,7 @@ class Accounts:
         if maker_record is not None:
             delegation.check_inherited_match_cost(record, maker_record)
 
-        def operation(keys: Edit[KeyRecord]) -> KeyRecord:
+        def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             user = self.users.records.edit(keys.draft).get(str(record.user_id))
             if record.user_id != ROOT and (user is None or not user.is_active):
                 raise NotFoundError("there is no such user, or they were deactivated")
@@ -163,7 +163,7 @@ class Accounts:
         """
         self._require_stored(key_id)
 
-        def operation(keys: Edit[KeyRecord]) -> KeyRecord:
+        def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             old = keys.get(str(key_id))
             if old is None:
                 raise no_key()
@@ -184,7 +184,7 @@ class Accounts:
         for key_id in key_ids:
             self._require_stored(key_id)
 
-        def operation(keys: Edit[KeyRecord]) -> set[UUID]:
+        def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
             known = keys.all() if with_made else []
             made = [one for key_id in key_ids for one in delegation.descendants(known, key_id)]
             return self._revoke(keys, [*key_ids, *sorted(made)])
@@ -197,7 +197,7 @@ class Accounts:
         The future raises `NotFoundError` if there is no such user.
         """
 
-        def operation(keys: Edit[KeyRecord]) -> None:
+        def operation(keys: RecordEditor[KeyRecord]) -> None:
             found = self.users.records.edit(keys.draft)
             if found.get(str(user_id)) is None:
                 raise no_user()
@@ -213,7 +213,7 @@ class Accounts:
         """
         text, record = new_root_key(now_ms)
 
-        def operation(keys: Edit[KeyRecord]) -> int:
+        def operation(keys: RecordEditor[KeyRecord]) -> int:
             revoked = self._revoke(keys, _key_ids_of_user(keys, ROOT))
             keys.put(str(record.key_id), record)
             return len(revoked)
@@ -232,7 +232,7 @@ class Accounts:
         over = [name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)]
         useless = [name for name, record in self._keys.all() if not record.usable(now_ms)]
 
-        def operation(keys: Edit[KeyRecord]) -> tuple[int, int]:
+        def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
             idle = [name for name in useless if _is_idle(keys, name, now_ms)]
             if idle:
                 idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
@@ -247,7 +247,7 @@ class Accounts:
 
         return self._keys.commit(operation)
 
-    def _revoke(self, keys: Edit[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
+    def _revoke(self, keys: RecordEditor[KeyRecord], key_ids: Sequence[UUID]) -> set[UUID]:
         revoked = set()
         chains = self.chains.records.edit(keys.draft)
         for key_id in key_ids:
@@ -262,7 +262,7 @@ class Accounts:
                     chains.remove(name)
         return revoked
 
-    def _maker(self, keys: Edit[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
+    def _maker(self, keys: RecordEditor[KeyRecord], key_id: UUID | None) -> KeyRecord | None:
         if key_id is None:
             return None
         maker = self._given_by_id(key_id) or keys.get(str(key_id))
@@ -293,11 +293,11 @@ class Accounts:
         return next((record for record in self._given if record.key_id == key_id), None)
 
 
-def _key_ids_of_user(keys: Edit[KeyRecord], user_id: UUID) -> list[UUID]:
+def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]:
     return [record.key_id for record in keys.all() if record.user_id == user_id]
 
 
-def _is_idle(keys: Edit[KeyRecord], name: str, now_ms: int) -> bool:
+def _is_idle(keys: RecordEditor[KeyRecord], name: str, now_ms: int) -> bool:
     """Whether a key expired or was revoked more than `KEPT_MS` ago."""
     record = keys.get(name)
     if record is None or record.usable(now_ms):
@@ -370,7 +370,7 @@ class Users:
     def add(self, record: UserRecord, by: Intent = OURS) -> "Future[UserRecord]":
         """Write a new user. The future raises `ConflictError` if another user has the name."""
 
-        def operation(found: Edit[UserRecord]) -> UserRecord:
+        def operation(found: RecordEditor[UserRecord]) -> UserRecord:
             _require_free_name(found, record)
             found.put(str(record.user_id), record)
             return record
@@ -386,7 +386,7 @@ class Users:
         user does not exist.
         """
 
-        def operation(found: Edit[UserRecord]) -> UserRecord:
+        def operation(found: RecordEditor[UserRecord]) -> UserRecord:
             old = found.get(str(user_id))
             if old is None:
                 raise no_user()
@@ -404,7 +404,7 @@ def no_user() -> NotFoundError:
     return NotFoundError("there is no such user")
 
 
-def _require_free_name(found: Edit[UserRecord], wanted: UserRecord) -> None:
+def _require_free_name(found: RecordEditor[UserRecord], wanted: UserRecord) -> None:
     for other in found.all():
         if other.user_id != wanted.user_id and fold(other.username) == fold(wanted.username):
             raise ConflictError(f"there is a user {other.username} already; nothing was changed")
@@ -431,7 +431,7 @@ class LoginSessions:
             key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE)
         )
 
-        def operation(chains: Edit[LoginSession]) -> RefreshToken:
+        def operation(chains: RecordEditor[LoginSession]) -> RefreshToken:
             _evict_oldest_sessions(chains, key_id, in_browser=in_browser)
             session = refresh_tokens.begin_session(token, key_id, chains.draft.now_ms, until_ms)
             if in_browser:
@@ -450,7 +450,7 @@ class LoginSessions:
         expires. The future has the next token; None when the token is not valid.
         """
 
-        def operation(chains: Edit[LoginSession]) -> RefreshToken | None:
+        def operation(chains: RecordEditor[LoginSession]) -> RefreshToken | None:
             now = chains.draft.now_ms
             chain = chains.get(token.name)
             if chain is None or chain.in_browser:
@@ -473,7 +473,7 @@ class LoginSessions:
         The token must be valid. ``until_ms`` is the expiry time of the key.
         """
 
-        def operation(chains: Edit[LoginSession]) -> None:
+        def operation(chains: RecordEditor[LoginSession]) -> None:
             now = chains.draft.now_ms
             chain = chains.get(token.name)
             if chain is not None and refresh_tokens.is_due(chain, now):
@@ -485,7 +485,7 @@ class LoginSessions:
     def end(self, token: RefreshToken) -> "Future[None]":
         """Permanently revoke the login session of a valid token on all nodes."""
 
-        def operation(chains: Edit[LoginSession]) -> None:
+        def operation(chains: RecordEditor[LoginSession]) -> None:
             chain = chains.get(token.name)
             if chain is not None:
                 chains.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
@@ -501,7 +501,7 @@ class LoginSessions:
         return any(chain.is_revoked for name, chain in found if refresh_tokens.mark(name) == mark)
 
 
-def _evict_oldest_sessions(chains: Edit[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
+def _evict_oldest_sessions(chains: RecordEditor[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
     """Delete a key's least recently refreshed login sessions to allow a new session.
 
     Browser sessions are counted separately, so that a program that logs in often cannot sign a

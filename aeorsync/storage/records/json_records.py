@@ -87,16 +87,16 @@ class Register(Generic[R]):
         with self.repository.view() as view:
             return not view.has_inside(to_key(self.shape.path))
 
-    def commit(self, operation: Callable[["Edit[R]"], T], by: Intent = OURS) -> "Future[T]":
+    def commit(self, operation: Callable[["RecordEditor[R]"], T], by: Intent = OURS) -> "Future[T]":
         """Change records in one commit; the future is done when that is durable.
 
         The operation must have no other effect, since the writer may run it again on a newer head.
         """
         return self.repository.commit(lambda draft: operation(self.edit(draft)), by)
 
-    def edit(self, draft: Draft) -> "Edit[R]":
+    def edit(self, draft: Draft) -> "RecordEditor[R]":
         """Return the records in a draft, to be changed; only the writer thread may call this."""
-        return Edit(self, draft)
+        return RecordEditor(self, draft)
 
     def joined(self, entry: Entry | None) -> R | None:
         """Return the record merged from all versions, including hidden versions."""
@@ -119,7 +119,7 @@ class Register(Generic[R]):
 
 
 @dataclass(frozen=True, slots=True)
-class Edit(Generic[R]):
+class RecordEditor(Generic[R]):
     """The records in one draft."""
 
     _register: Register[R]

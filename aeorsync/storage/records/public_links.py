@@ -25,7 +25,7 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import UNREADABLE, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.followed import FollowedRecords
-from aeorsync.storage.records.json_records import Edit, Register, RecordSchema
+from aeorsync.storage.records.json_records import RecordEditor, Register, RecordSchema
 from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
@@ -127,7 +127,7 @@ class PublicLinks:
                 _change(keys, record, link, thing_created=GONE)
 
     def _links(
-        self, keys: Edit[KeyRecord], is_wanted: Callable[[TreePath], object]
+        self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
     ) -> Iterator[tuple[KeyRecord, PublicLink]]:
         """Yield the links to some paths, unless the draft has changed them."""
         for known in self._known.now().values():
@@ -203,7 +203,7 @@ def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
     return move.source not in later_paths(draft.view, move.target)
 
 
-def _change(keys: Edit[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object) -> None:
+def _change(keys: RecordEditor[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object) -> None:
     keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
 
 
