@@ -26,7 +26,7 @@ from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFou
 from aeorsync.runtime import randomness
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.plain_repository import PlainRepository
-from aeorsync.storage.records.json_records import RecordEditor, Register, RecordSchema
+from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_store
 
@@ -57,7 +57,7 @@ class Accounts:
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """``given`` are the keys of the identity file, valid on this node only."""
-        self._keys = Register(repository, SHAPE)
+        self._keys = RecordStore(repository, SHAPE)
         self._given = given
         self.users = Users(repository)
         self.chains = LoginSessions(repository)  # login sessions started with these keys
@@ -355,7 +355,7 @@ class Users:
     """The users of the cluster. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        self.records = Register(repository, USER_SHAPE)
+        self.records = RecordStore(repository, USER_SHAPE)
 
     def get(self, user_id: UUID) -> UserRecord | None:
         """Return the record of a user, active or not; None when there is none, as for root."""
@@ -414,7 +414,7 @@ class LoginSessions:
     """The login sessions of the cluster. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        self.records = Register(repository, SESSION_SHAPE)
+        self.records = RecordStore(repository, SESSION_SHAPE)
 
     def get(self, token: RefreshToken) -> LoginSession | None:
         """Return the login session that a token names, or None; the token may be invalid."""
@@ -501,7 +501,9 @@ class LoginSessions:
         return any(chain.is_revoked for name, chain in found if refresh_tokens.mark(name) == mark)
 
 
-def _evict_oldest_sessions(chains: RecordEditor[LoginSession], key_id: UUID, *, in_browser: bool) -> None:
+def _evict_oldest_sessions(
+    chains: RecordEditor[LoginSession], key_id: UUID, *, in_browser: bool
+) -> None:
     """Delete a key's least recently refreshed login sessions to allow a new session.
 
     Browser sessions are counted separately, so that a program that logs in often cannot sign a

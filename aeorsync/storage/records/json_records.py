@@ -3,8 +3,8 @@
     /.aeordb-system/api-keys/<uuid>.json
 
 Records replicate by the same code as all files, so two nodes may change one at the same time. Then
-`RecordSchema.join` makes one record of all versions, and not only of the winner: a permission that one
-node took away stays away, whatever the other node changed. If one version is a deletion, the
+`RecordSchema.join` makes one record of all versions, and not only of the winner: a permission that
+one node took away stays away, whatever the other node changed. If one version is a deletion, the
 record is deleted. Changes are made in the writer thread to the joined record, so a later change
 does not give back a permission either.
 """
@@ -57,7 +57,7 @@ class RecordSchema(Generic[R]):
         return join(self.path, record + _SUFFIX)
 
 
-class Register(Generic[R]):
+class RecordStore(Generic[R]):
     """The records in one folder. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, shape: RecordSchema[R]) -> None:
@@ -87,7 +87,9 @@ class Register(Generic[R]):
         with self.repository.view() as view:
             return not view.has_inside(to_key(self.shape.path))
 
-    def commit(self, operation: Callable[["RecordEditor[R]"], T], by: Intent = OURS) -> "Future[T]":
+    def commit(
+        self, operation: Callable[["RecordEditor[R]"], T], by: Intent = OURS
+    ) -> "Future[T]":
         """Change records in one commit; the future is done when that is durable.
 
         The operation must have no other effect, since the writer may run it again on a newer head.
@@ -122,11 +124,11 @@ class Register(Generic[R]):
 class RecordEditor(Generic[R]):
     """The records in one draft."""
 
-    _register: Register[R]
+    _register: RecordStore[R]
     draft: Draft
 
     def get(self, record: str) -> R | None:
-        """Return a record by name; see `Register.get`."""
+        """Return a record by name; see `RecordStore.get`."""
         return self._register.joined(self.draft.entry(to_key(self._register.shape.at(record))))
 
     def names(self, start: str = "") -> list[str]:

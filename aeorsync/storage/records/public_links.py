@@ -25,7 +25,7 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import UNREADABLE, BadRequestError, EndedError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.followed import FollowedRecords
-from aeorsync.storage.records.json_records import RecordEditor, Register, RecordSchema
+from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
@@ -76,10 +76,10 @@ _USES: Final = RecordSchema("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
 class PublicLinks:
     """The public links among the keys. Blocking; safe from any thread."""
 
-    def __init__(self, keys: Register[KeyRecord]) -> None:
+    def __init__(self, keys: RecordStore[KeyRecord]) -> None:
         self._repository = keys.repository
         self._keys = keys
-        self._uses = Register(keys.repository, _USES)
+        self._uses = RecordStore(keys.repository, _USES)
 
     @cached_property
     def _known(self) -> FollowedRecords[Mapping[str, KeyRecord]]:
@@ -203,7 +203,9 @@ def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
     return move.source not in later_paths(draft.view, move.target)
 
 
-def _change(keys: RecordEditor[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object) -> None:
+def _change(
+    keys: RecordEditor[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object
+) -> None:
     keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
 
 

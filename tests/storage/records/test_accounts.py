@@ -226,7 +226,7 @@ def test_what_is_no_record_is_as_if_it_were_not_there(
         [b"", b"nonsense", b"[" * 10_000, b" " * (shape.limit + 1), b"{}"]
     ):
         put_record(node, shape.at(str(number)), data)
-    register = json_records.Register(node, shape)
+    register = json_records.RecordStore(node, shape)
     assert (list(register.all()), register.get("1")) == ([], None)
 
 
