@@ -1,8 +1,9 @@
-"""Defines the states of a link to a peer, and the conditions under which data may flow.
+"""Defines the states of a peer connection and the conditions under which data may flow.
 
-A link is *disconnected* until the peer answers, in its *honeymoon* until the clocks are known to
-agree, and only then *active*. Data moves in no other state. A broken connection makes the link
-disconnected again. An administrator can *pause* a link; it stays paused until it is resumed.
+A connection is *disconnected* until the peer responds, in its *honeymoon* until the clocks are
+known to agree, and only then *active*. Data moves only in the active state. A network failure
+returns the connection to the disconnected state. An administrator can *pause* a connection, which
+then stays paused until it is resumed.
 
     event           disconnected    honeymoon       active          paused
     -----           ------------    ---------       ------          ------
@@ -15,11 +16,11 @@ disconnected again. An administrator can *pause* a link; it stays paused until i
     PAUSED          paused          paused          paused          paused
     RESUMED         disconnected    honeymoon       active          disconnected
 
-A dash means that the event came late and changes nothing. `diagram` draws the table for
+A dash means that the event arrived late and changes nothing. `diagram` renders the table for
 `docs/design.md`.
 
-The clocks have *settled* when they were compared often enough, are at most 30 s apart, and the way
-to the peer is even enough for its deadlines to mean something (`unsettled_reason`).
+The clocks have *settled* when they were compared often enough, are at most 30 s apart, and the
+network jitter is low enough for timeouts to be meaningful (`unsettled_reason`).
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""The parts of a chunk, and chunks that are made of parts."""
+"""Chunk signatures and the deltas computed from them."""
 
 import struct
 from contextlib import suppress

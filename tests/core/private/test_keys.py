@@ -1,4 +1,4 @@
-"""What the key of a private folder makes of names and bytes, and what it refuses."""
+"""Encryption and authentication of names and content in a private folder."""
 
 import msgspec
 import pytest

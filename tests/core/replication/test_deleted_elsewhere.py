@@ -1,4 +1,4 @@
-"""When a deletion that another node knows is one here, too."""
+"""When a deletion on another node applies to the local node."""
 
 import pytest
 

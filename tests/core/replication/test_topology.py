@@ -1,4 +1,4 @@
-"""The links that somebody limited divide a cluster into parts; nothing leads around them."""
+"""Restricted peer connections divide a cluster into parts."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A descent tells exactly what differs, asks for little, and believes nothing it cannot check."""
+"""A descent reports exactly the differences, requests few nodes and verifies each."""
 
 from itertools import islice
 from random import Random
