@@ -17,7 +17,7 @@ PARTS = chunk_signature(OLD)
 
 @settings(max_examples=25)
 @given(st.data())
-def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
+def test_delta_reconstructs_a_chunk_after_any_edit(data: st.DataObject) -> None:
     plain = OLD
     for _ in range(data.draw(st.integers(0, 6))):
         at = data.draw(st.integers(0, len(plain)))
@@ -30,7 +30,7 @@ def test_what_was_edited_in_any_way_is_made_again(data: st.DataObject) -> None:
 
 @settings(max_examples=25)
 @given(st.binary(max_size=10_000), st.lists(st.binary(max_size=3000), max_size=4))
-def test_any_bytes_are_made_of_any_others(plain: bytes, old: list[bytes]) -> None:
+def test_delta_round_trips_for_arbitrary_bytes(plain: bytes, old: list[bytes]) -> None:
     steps = encode_delta(plain, [chunk_signature(one) for one in old])
     assert apply_delta(steps, b"".join(old), len(plain)) == plain
 
@@ -73,7 +73,7 @@ def test_parts_take_a_hundredth_of_a_chunk_and_are_refused_if_cut_off() -> None:
         struct.pack(">II", 0, 32) * 1000,
     ],
 )
-def test_steps_that_lead_nowhere_are_refused(steps: bytes) -> None:
+def test_invalid_delta_is_rejected(steps: bytes) -> None:
     with pytest.raises(BadRequestError):
         apply_delta(steps, bytes(32), 32)
 
