@@ -23,7 +23,7 @@ HISTORIES = st.dictionaries(st.integers(0, 2**63 - 1), st.integers(1, 2**62), ma
 
 @settings(max_examples=25)
 @given(st.lists(NAMES | st.integers(150, 255).map(lambda n: "n" * n), min_size=1, max_size=4))
-def test_every_path_comes_back_from_one_that_nodes_take(names):
+def test_encrypted_path_is_valid_on_a_node_and_round_trips(names):
     hidden = KEY.hide("/".join(names))
     assert paths.parse(hidden) == f"/{hidden}"
     assert KEY.show(hidden) == "/".join(names)
@@ -68,13 +68,13 @@ def test_a_compressed_piece_is_read():
     "change",
     [{"passes": 2}, {"passes": 21}, {"memory": 1 << 27}, {"memory": 1 << 31}, {"salt": b"1"}],
 )
-def test_a_node_can_make_passphrases_neither_cheaper_to_guess_nor_endless_to_try(change):
+def test_too_weak_or_too_expensive_kdf_parameters_are_rejected(change):
     kdf = msgspec.structs.replace(Kdf(1, KEY.id, bytes(16)), **change)
     with pytest.raises(ForgedError):
         Kdf.parse(msgspec.json.encode(kdf))
 
 
-def test_a_later_format_is_told_as_such():
+def test_newer_format_is_reported_as_such():
     with pytest.raises(BadRequestError, match=r"format 2.*upgrade"):
         Kdf.parse(b'{"format": 2}')
 
@@ -104,7 +104,7 @@ def test_a_node_cannot_choose_the_history_in_a_mark_by_its_ids(text, history):
         assert Marked.parse(str(Marked(said, history, flaw="bad"))) == Marked(said, {}, flaw="bad")
 
 
-def test_many_deletions_are_shared_out_over_notes():
+def test_many_deletions_are_split_across_records():
     gone = {KEY.path_id(str(n)): {7: 1_800_000_000_000 + n} for n in range(20_000)}
     notes = list(seals.encrypt_deletions(KEY, gone))
     assert len(notes) > 1
