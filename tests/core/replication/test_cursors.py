@@ -36,7 +36,7 @@ def test_a_cursor_is_read_back_as_it_was_printed_and_never_has_the_form_of_a_roo
 
 @CURSORS
 @pytest.mark.parametrize("mark", ["0", "c0ffee"])
-def test_a_cursor_of_a_reader_who_was_not_told_all_counts_only_under_the_same_mark(
+def test_filtered_cursor_is_valid_only_with_the_same_mark(
     cursor: Cursor, mark: str
 ) -> None:
     text = format_cursor(cursor, mark)
@@ -60,5 +60,5 @@ def test_a_changed_cursor_is_another_one_or_none(cursor: Cursor) -> None:
     ],
     ids=lambda text: ascii(text[-20:]),
 )
-def test_what_no_node_prints_is_neither_cursor_nor_token(text: str) -> None:
+def test_invalid_text_is_neither_cursor_nor_token(text: str) -> None:
     assert parse_cursor(text) is parse_hex(text) is None
