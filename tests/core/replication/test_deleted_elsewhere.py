@@ -23,7 +23,7 @@ def test_a_deletion_made_in_another_cluster_deletes_nothing_here(
 
 
 @pytest.mark.parametrize("apart", [False, True])
-def test_what_was_edited_since_stays_and_what_was_forgotten_is_asked_about(*, apart: bool) -> None:
+def test_later_edit_is_kept_and_forgotten_deletion_needs_a_user_decision(*, apart: bool) -> None:
     assert (
         decide_outcome(EDITED, DELETION, dict(DELETION.context), apart=apart) is FileOutcome.STAYS
     )
