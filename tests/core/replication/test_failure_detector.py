@@ -60,7 +60,7 @@ def test_a_node_that_falls_silent_is_suspected_in_time_and_has_failed_10_s_later
 
 
 @pytest.mark.parametrize("regular_s", [0, 300])
-def test_a_node_whose_signs_come_up_to_300_ms_early_or_late_is_never_suspected(
+def test_heartbeat_jitter_of_300_ms_never_causes_suspicion(
     regular_s: int,
 ) -> None:
     for seed in range(6):
@@ -69,14 +69,14 @@ def test_a_node_whose_signs_come_up_to_300_ms_early_or_late_is_never_suspected(
         live(detector, random, now=regular_s, until=regular_s + 600, jitter_s=0.3)
 
 
-def test_a_burst_of_news_does_not_make_the_next_sign_due_earlier() -> None:
+def test_early_heartbeats_do_not_shorten_the_expected_interval() -> None:
     detector = FailureDetector(SETTINGS, 0)
     for number in range(1, 1000):
         detector.record_heartbeat(number / 100, 1)
     assert detector.evaluate(9.99 + 2.9) is Presence.ACTIVE
 
 
-def test_a_node_that_promises_a_sign_every_15_s_is_not_suspected_between_them() -> None:
+def test_node_with_a_15_s_heartbeat_is_not_suspected_between_heartbeats() -> None:
     detector = FailureDetector(SETTINGS, 0)
     for beat in range(1, 30):
         detector.record_heartbeat(beat * 15, 15)
@@ -103,7 +103,7 @@ def test_a_node_never_heard_is_suspected_and_then_has_failed() -> None:
     assert detector.evaluate(110) is Presence.FAILED
 
 
-def test_time_in_which_nobody_listened_is_nobodys_silence() -> None:
+def test_local_pause_does_not_count_as_silence() -> None:
     detector = FailureDetector(SETTINGS, 0)
     last = live(detector, Random(1), until=60)
     detector.discount_pause(100, last + 101)
@@ -120,7 +120,7 @@ def test_phi_is_how_seldom_a_pause_is_so_long() -> None:
     assert phi(-1e9, 1, 0.1) == 0
 
 
-def test_the_numbers_can_be_set() -> None:
+def test_detector_settings_are_configurable() -> None:
     settings = DetectorSettings(
         heartbeat_s=2, phi_threshold=300, suspicion_s=60, confirmation_s=1, samples=3
     )
