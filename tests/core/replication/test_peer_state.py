@@ -49,14 +49,14 @@ def sample(offset: float, there: float, back: float, *, at: float = 1e12) -> Clo
 @pytest.mark.parametrize(
     ("offset", "there", "back"), [(1234, 20, 20), (-(10**7), 5000, 0), (10**7, 1, 4000), (0, 0, 0)]
 )
-def test_an_offset_is_wrong_by_half_of_what_the_two_ways_differ(
+def test_offset_error_is_half_the_asymmetry_of_the_round_trip(
     offset: int, there: int, back: int
 ) -> None:
     one = sample(offset, there, back)
     assert (one.offset_ms, one.round_trip_ms) == (offset + (there - back) / 2, there + back)
 
 
-def test_an_answer_that_seems_to_come_before_the_question_has_no_negative_round_trip() -> None:
+def test_round_trip_is_never_negative() -> None:
     assert ClockSample(1000, 1000, 1010, 1005).round_trip_ms == 0
 
 
@@ -91,7 +91,7 @@ def test_a_clock_settles_when_it_was_compared_often_and_is_near_enough(
     assert complaint in reason if complaint else reason is None
 
 
-def test_a_way_that_is_too_uneven_does_not_settle_and_one_slow_probe_is_forgiven() -> None:
+def test_high_jitter_prevents_settling_but_one_slow_probe_is_tolerated() -> None:
     slow = [sample(0, 1, 1), sample(0, 5000, 0)] * 4
     assert "round trips differ by 5.0 s" in unsettled_reason(estimate(slow))
     once = [sample(0, 1, 1)] * 4 + [sample(0, 5000, 0)] + [sample(0, 1, 1)] * 3
