@@ -39,7 +39,7 @@ SIZES = [0, 1, 30, 700, 2000]
 
 
 @pytest.mark.parametrize("size", SIZES)
-def test_a_descent_tells_what_a_plain_comparison_tells(size: int) -> None:
+def test_descent_agrees_with_a_plain_comparison(size: int) -> None:
     draw = Random(size)
     for count in (0, 1, 1, 2, 5, 12):
         base = tree_of(draw, size)
@@ -78,7 +78,7 @@ def test_few_differences_in_many_keys_cost_few_exchanges_and_nodes() -> None:
     assert descend(dict.fromkeys(KEYS, b""), dict.fromkeys(KEYS, b"")) == []
 
 
-def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
+def test_request_limit_bounds_memory_use() -> None:
     shelf = Shelf()
     tree = LocalTree(EMPTY, shelf.read)
     descent = Descent(shelf.grow({b"k%06d" % n: b"" for n in range(30_000)}))
@@ -89,7 +89,7 @@ def test_what_is_wanted_at_a_time_bounds_what_is_remembered() -> None:
         assert len(descent.wanted(100_000)) < 4 * MAX_ITEMS
 
 
-def test_a_node_that_is_gone_costs_what_is_below_it_and_nothing_else() -> None:
+def test_missing_node_skips_only_its_subtree() -> None:
     theirs = (shelf := Shelf()).grow(dict.fromkeys(KEYS[:2000], b""))
     tree, descent = LocalTree(EMPTY, shelf.read), Descent(theirs)
     found = [
@@ -157,7 +157,7 @@ def test_bytes_that_are_no_node_are_refused(body: bytes) -> None:
         check_node(body, TreePosition(node_id(body)))
 
 
-def test_bytes_of_another_name_are_refused() -> None:
+def test_node_with_a_wrong_hash_is_rejected() -> None:
     body, place = place_of(leaf(*INNER[:3]))
     assert check_node(body, place).keys == INNER[:3]
     with pytest.raises(BadRequestError, match="name"):
