@@ -36,9 +36,7 @@ def test_a_cursor_is_read_back_as_it_was_printed_and_never_has_the_form_of_a_roo
 
 @CURSORS
 @pytest.mark.parametrize("mark", ["0", "c0ffee"])
-def test_filtered_cursor_is_valid_only_with_the_same_mark(
-    cursor: Cursor, mark: str
-) -> None:
+def test_filtered_cursor_is_valid_only_with_the_same_mark(cursor: Cursor, mark: str) -> None:
     text = format_cursor(cursor, mark)
     assert parse_cursor(text, mark) == parse_cursor(format_cursor(cursor), mark) == cursor
     assert parse_cursor(text) is parse_cursor(text, mark + "0") is None

@@ -107,7 +107,7 @@ def test_diff_tells_what_differs_and_what_covers_a_range_differs_if_anything_in_
 
 
 @SEEDS
-def test_leaves_that_were_cut_ahead_change_nothing_about_the_result(seed: int) -> None:
+def test_precomputed_leaves_do_not_change_the_result(seed: int) -> None:
     (shelf, states), draw = history(seed), Random(seed)
     for root, _ in states[::3]:
         start = draw.randrange(400)
@@ -134,7 +134,7 @@ def large() -> tuple[Shelf, bytes, list[bytes]]:
     return shelf, shelf.grow(items), list(items)
 
 
-def test_what_covers_a_range_is_short_and_knows_nothing_of_the_rest(large: tuple) -> None:
+def test_range_summary_is_short_and_independent_of_other_keys(large: tuple) -> None:
     shelf, root, keys = large
     cover = list(merkle.cover(root, shelf.read, keys[3_000], keys[17_000]))
     assert len(cover) < 1_000
