@@ -1,20 +1,20 @@
-"""Decides which chunks a client may use whose key is limited to some paths.
+"""Determines which chunks a client with a path-restricted API key may use.
 
-Knowing the id of a chunk gives no right to its bytes:
+Knowing the id of a chunk does not grant access to its data:
 
-    chunk                                                       read    commit
-    -----                                                       ----    ------
-    of a version that the client may read now, winner or loser  yes     yes
-    named by an answer to it in the last hour (`Readable.tell`) yes     yes
-    uploaded by it in the last day (`UploadedChunks`)           no      yes
-    any other, held here or not                                 no      no
+    chunk                                                           read    commit
+    -----                                                           ----    ------
+    of a version that the client may read now, winner or loser      yes     yes
+    listed in a response to it in the last hour (`Readable.tell`)   yes     yes
+    uploaded by it in the last day (`UploadedChunks`)               no      yes
+    any other, whether stored here or not                           no      no
 
-The store does not know which files a chunk belongs to. So `Readable` reads the allowed part of the
-tree once, then follows the feed and reads each changed path again. It keeps the chunk ids by path
-in a temporary file, to save memory.
+The store does not know which files a chunk belongs to. `Readable` therefore reads the permitted
+part of the tree once, then follows the feed and rereads each changed path. To save memory, it
+stores the chunk ids by path in a temporary file.
 
-The list of uploads survives restarts, so that a client can go on with an interrupted upload. Each
-batch is a local record in `UPLOADED`, named by its time; the oldest are removed first.
+The list of uploads survives restarts, so that a client can resume an interrupted upload. Each
+batch is a local record in `UPLOADED`, named by its time. The oldest records are removed first.
 """
 
 import sqlite3
@@ -40,7 +40,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 TOLD_MS: Final = 3_600_000
 _MAX_BEHIND = 100_000
-"""Changes that are read one by one; after more of them the whole tree is read again."""
+"""Maximum number of changes applied incrementally. With more, the whole tree is reread."""
 _ROWS = 1000
 _SCHEMA = """
 CREATE TABLE held (id BLOB, place INTEGER, PRIMARY KEY (id, place)) WITHOUT ROWID;
@@ -70,7 +70,7 @@ class Readable:
         self._seq = 0
 
     def tell(self, ids: Collection[bytes]) -> None:
-        """Allow chunks that are being named in an answer to such a client, for an hour."""
+        """Allow access for an hour to chunks listed in a response to such a client."""
         now_ms = self._wall.now_ms()
         self._told.forget(now_ms - TOLD_MS)
         self._told.add(ids, now_ms)
@@ -186,10 +186,10 @@ class _Note(NamedTuple):
 
 
 class IdSet:
-    """Ids, each with a time in milliseconds since the Unix epoch.
+    """A set of ids, each with the time it was last added, in milliseconds since the epoch.
 
-    The file has no name, so the system removes it when the process ends. Each id has the time at
-    which it was last added. Safe from any thread.
+    The set is stored in an unnamed temporary file, which the system removes when the process ends.
+    Thread-safe.
     """
 
     def __init__(self) -> None:
@@ -280,7 +280,7 @@ class UploadedChunks:
         with self._lock:
             found = self._found(owner, ids)
             if self._store.is_shared and len(found) < len(set(ids)):
-                self._ids = None  # they may have come by another process
+                self._ids = None  # another process may have received them
                 found = self._found(owner, ids)
         return found
 

@@ -39,7 +39,7 @@ CONFIG = 3
 _UNSHOWN = "root.key.new"
 _DATABASE = "meta.sqlite3"
 _MOVED = "moved"
-"""File that says where the data is now; it counts once the database has another name."""
+"""The file that records the data's new location. It applies once the database is renamed."""
 _KEY_REMEDY = (
     "nothing was changed. Put it back from a backup, or have it from another node of the cluster:"
     " aeorsync key export there, aeorsync key import here. If it is lost for good, go on with all"
@@ -58,15 +58,15 @@ _OURS = {
 
 
 class GrantedJoin(msgspec.Struct, frozen=True):
-    """The answer of a cluster member that let this node join."""
+    """The response of the cluster member that allowed this node to join."""
 
     address: str
     node_id: int
     signing_key: str  # the cluster's seed, base64
     # Whether the member is a versionless peer; its API keys do not work here.
     is_foreign: bool = False
-    # The URL that `--join` named while the node joined at run time; starts that name it again do
-    # not go back to that cluster.
+    # The URL that `--join` specified when the node joined at run time. Later starts with the same
+    # URL do not rejoin that cluster.
     settled: str | None = None
     terms: PeerTerms = PeerTerms()  # settings of the link to the member
     left: tuple[int, ...] = ()  # members of a cluster that the joined one has left
@@ -92,18 +92,18 @@ class DataFolder:
 
     @property
     def root_key(self) -> Path:
-        """The file with the root key, which its reader may have deleted."""
+        """The root key file, which the user may have deleted after reading it."""
         return self.path / "root.key"
 
     def unshown_key(self) -> str | None:
-        """Return the root key that a start has made and not shown; it need not be valid."""
+        """Return a root key that was generated but never displayed. It may be invalid."""
         try:
             return (self.path / _UNSHOWN).read_text("ascii").strip()
         except (OSError, ValueError):
             return None
 
     def keep_unshown(self, key: str) -> None:
-        """Keep a new root key until it was shown, in case that this start does not get so far."""
+        """Save a new root key until it is displayed, in case startup fails before then."""
         try:
             write_once(self.path / _UNSHOWN, f"{key}\n".encode(), mode=0o600)
         except OSError as error:
@@ -111,7 +111,7 @@ class DataFolder:
             raise _unusable(text) from error
 
     def forget_unshown(self) -> None:
-        """Remove that key; if this fails, the next start shows it again."""
+        """Remove the undisplayed root key. If this fails, the next start displays it again."""
         with suppress(OSError):
             (self.path / _UNSHOWN).unlink()
             sync_folder(self.path)
@@ -129,7 +129,7 @@ class DataFolder:
         path = self.path
         is_there = self._is_there()
         for link in (path, path / "packs"):
-            with suppress(OSError):  # what cannot be looked at is told below
+            with suppress(OSError):  # access errors are reported below
                 if link.is_symlink() and not link.exists():
                     raise _not_yet(
                         f"{link} points to {link.readlink()}, which does not exist; nothing was"
@@ -162,7 +162,7 @@ class DataFolder:
             raise _not_yet(f"{self.path} cannot be looked at: {error.strerror}") from error
 
     def check_lived_in(self) -> None:
-        """Check that a node has used this folder and can go on, without changing anything."""
+        """Check that a node has used this folder and can use it again. Changes nothing."""
         with suppress(PermissionError):  # `check` reports it
             if self.is_new:
                 self._check_whole()
@@ -200,11 +200,11 @@ class DataFolder:
             )
 
     def give_up(self, place: str) -> None:
-        """Let no node start here again, since its data has been moved; durable on return.
+        """Durably prevent any node from starting here, because the data has been moved.
 
-        Older versions refuse a folder with packs and no database, too.
+        Older versions also reject a folder that has packs but no database.
 
-        ``place`` says where the data is now, for people.
+        ``place`` is a human-readable description of the new location.
         """
         write_once(self.path / _MOVED, place.encode())
         (self.path / _DATABASE).rename(self.path / f"{_DATABASE}.moved")
@@ -303,7 +303,7 @@ def missing_identity(path: Path) -> NotYetError:
 
 
 def replace_identity(path: Path, identity: Identity) -> None:
-    """Write an identity file over the one that is there; durable on return."""
+    """Overwrite an identity file. Durable on return."""
     try:
         write_once(path, msgspec.json.format(msgspec.json.encode(identity)), mode=0o600)
     except OSError as error:
@@ -311,9 +311,10 @@ def replace_identity(path: Path, identity: Identity) -> None:
 
 
 def write_identity(path: Path, identity: Identity) -> Identity:
-    """Write a new identity file, readable by its owner only; durable on return.
+    """Write a new identity file, readable only by its owner. Durable on return.
 
-    Returns what the file holds: if nodes that share it start at once, that of the first.
+    Returns the identity in the file. If nodes that share the file start concurrently, the first
+    one's identity wins.
     """
     staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.new")
     try:

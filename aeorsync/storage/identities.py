@@ -1,4 +1,4 @@
-"""Makes the random numbers that name nodes, databases and each run of a database."""
+"""Generates the random ids of nodes, databases and database runs."""
 
 from typing import Final
 
@@ -31,7 +31,7 @@ def is_used(store: Store) -> bool:
 
 
 def database_id(store: Store) -> int:
-    """Return the id of a database, made with it; a copy of the database keeps it."""
+    """Return the id assigned to a database at creation. Copies have the same id."""
     known = _ID.read(store)
     if known is None:
         known = new_incarnation()

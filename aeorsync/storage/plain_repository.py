@@ -1,8 +1,8 @@
-"""Opens views, stores bytes and commits operations; `Repository` adds policies and replication.
+"""Opens views, stores data and commits operations. `Repository` adds policies and replication.
 
-What people say of folders, and what nodes say of themselves, stands in records in the tree. To
-read these, open a `view`; to write them, pass an operation to `commit`, which is `Writer.submit`.
-All methods block and are safe from any thread.
+Folder settings and node metadata are stored as records in the tree. To read them, open a `view`.
+To write them, pass an operation to `commit`, which is `Writer.submit`. All methods are blocking
+and thread-safe.
 """
 
 from collections.abc import Callable, Iterator
@@ -20,7 +20,7 @@ from aeorsync.storage.tree.views import NodeCache, View
 
 
 class PlainRepository:
-    """What records are read from and written to; `storage.repository.Repository` is all of it."""
+    """The base of `storage.repository.Repository`, sufficient to read and write records."""
 
     def __init__(
         self,
@@ -31,8 +31,8 @@ class PlainRepository:
     ) -> None:
         """Open the repository in a store.
 
-        ``placement`` is asked from the first commit on. ``keeps_versions_s`` returns for how many
-        seconds replaced versions of a path are kept.
+        ``placement`` is not called before the first commit. ``keeps_versions_s`` returns the
+        retention period in seconds for the replaced versions of a path.
         """
         self._store = store
         self._wall = wall
@@ -42,11 +42,11 @@ class PlainRepository:
         store.begin_run()
         refuse_moved(store)  # only now: from here on, nobody moves what other processes use
         self._cache = NodeCache(store)
-        # The chunks of the store, and those of other nodes that somebody reads.
+        # The chunks of the store, plus chunks borrowed from other nodes for reading.
         self.borrowed = BorrowedChunks(store)
         self._reader = FileReader(self.borrowed, lambda: placement().is_limited)
         self._writer = Writer(store, self._cache, wall, placement, keeps_versions_s)
-        # What the parts do for the other packages; each is documented there.
+        # Methods delegated to the writer, and documented there.
         self.commit = self._writer.submit
         self.dry_run = self._writer.dry_run
         self.run_apart = self._writer.run_apart
@@ -56,7 +56,7 @@ class PlainRepository:
 
     @property
     def store(self) -> Store:
-        """The store below, for maintenance, export, import, and for sending chunks as they lie."""
+        """The underlying store, for maintenance, export, import and sending raw chunks."""
         return self._store
 
     @property
@@ -102,10 +102,10 @@ class PlainRepository:
         return self._store.epochs[-1][0]
 
     def has_feed_since(self, epoch: int, seq: int) -> bool:
-        """Whether a reader that got to ``seq`` in ``epoch`` can go on from there without a gap.
+        """Whether a reader at ``seq`` in ``epoch`` can continue without a gap.
 
-        A database restored from a backup uses the same numbers again for other changes. The
-        epochs tell which of them it gave out itself.
+        A database restored from a backup reuses sequence numbers for different changes. The epochs
+        identify which numbers this database issued.
         """
         return self.has_given_out(epoch, seq) and self.reaches_back_to(seq)
 

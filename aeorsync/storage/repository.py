@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 
 class Applied(msgspec.Struct, frozen=True):
-    """Counts what joining a peer's entries changed."""
+    """Counts of the changes made by merging a peer's entries."""
 
     changed: int
     conflicts: int  # changed entries that are in conflict now
@@ -43,7 +43,7 @@ class Applied(msgspec.Struct, frozen=True):
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """A path with concurrent versions that a person has to decide between."""
+    """A path with concurrent versions that a user must resolve."""
 
     path: TreePath
     entry: Entry
@@ -59,9 +59,10 @@ class Repository(PlainRepository):
     def __init__(
         self, store: Store, wall: WallClock, keep_versions_s: int = KEEP_VERSIONS_S
     ) -> None:
-        """Open the repository in a store; `close` closes the store, too.
+        """Open the repository in a store. `close` also closes the store.
 
-        Replaced versions are kept for ``keep_versions_s`` in folders that do not say.
+        ``keep_versions_s`` is the retention period for replaced versions in folders whose policy
+        sets none.
         """
         self._keep_versions_s = keep_versions_s
         super().__init__(store, wall, lambda: self.placement, self.keeps_versions_s)
@@ -79,7 +80,7 @@ class Repository(PlainRepository):
         except BaseException:
             self._writer.close()
             raise
-        # What the parts do for the other packages; each is documented there.
+        # Methods delegated to components, and documented there.
         self.keep_everything = self._retention.keep_everything
         self.doubt_tree = self._retention.doubt
         self.has_trees = self._retention.is_whole
@@ -92,9 +93,9 @@ class Repository(PlainRepository):
         self.stored_chunks = self.borrowed.chunks
 
     def keeps_versions_s(self, path: TreePath) -> int:
-        """Return for how many seconds replaced versions of a path are kept; 0 for none.
+        """Return the retention period in seconds for a path's replaced versions, or 0.
 
-        Where a policy is lost, that is as long as any could say.
+        If the policy is lost, return the maximum that a policy can specify.
         """
         said = self.policies.at(path).keep_versions
         if self.policies.is_lost(path):
@@ -139,7 +140,7 @@ class Repository(PlainRepository):
         return Conflict(path, entry, visible, is_both) if visible.losers or is_both else None
 
     def shown(self, path: TreePath, sight: Visible) -> Visible:
-        """Return the visible versions of a path without those about which nobody has to decide."""
+        """Return the visible versions of a path, omitting those that need no resolution."""
         return self.policies.at(path).shown(sight) if sight.losers else sight
 
     # Writing
@@ -152,7 +153,7 @@ class Repository(PlainRepository):
     # Trees of snapshots and forks
 
     def recheck_trees(self) -> "Future[None]":
-        """Find out again which tree nodes snapshots and forks need; see `TreeRetention`."""
+        """Recompute which tree nodes snapshots and forks need. See `TreeRetention`."""
         return self._writer.submit(lambda draft: self._retention.update(draft.view), alone=True)
 
     def differences(
@@ -217,7 +218,7 @@ class Repository(PlainRepository):
         return lacking(self._store.missing, self._reader, contents)
 
     def touch(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
-        """Do what `lacking` does, and keep for a day what is here: the caller relies on it."""
+        """Like `lacking`, but also protect the stored chunks for a day."""
         return lacking(self._store.touch, self._reader, contents)
 
     def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[Applied]":
@@ -229,7 +230,7 @@ class Repository(PlainRepository):
         return self._writer.submit(lambda draft: self._join(draft, items, via))
 
     def _join(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> Applied:
-        # Given-up versions come first; otherwise this node would write tombstones for them, too.
+        # Merge discarded versions first, or this node would write its own tombstones for them.
         ordered = sorted(items, key=lambda item: not is_history_key(item[0]))
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
         sights = [(key, visible_versions(entry)) for key in changed if (entry := draft.entry(key))]

@@ -1,16 +1,17 @@
-"""Has the data of a node remember its signing key, and lets no other one slip in.
+"""Binds a node's data to its signing key, and rejects an unexpected key.
 
-All nodes of a cluster have the same signing key, so the key's fingerprint is the cluster's name.
-With another key a node is in another cluster: peers refuse it, and nobody's login works. So a key
-is made for new data only, and data goes on with the key that it knows:
+All nodes of a cluster share one signing key, whose fingerprint is the cluster's name. A node with
+a different key belongs to a different cluster: peers reject it, and no login works. A key is
+therefore generated only for new data, and existing data continues with its recorded key:
 
-    the data                    finds its key    finds another one    finds none
-    new, or only imported       takes it         takes it             one is made
-    has run before              goes on          refuses              refuses
-    has run, is older than this learns it        learns it            refuses
+    the data                     same key      different key    no key
+    new, or only imported        accepted      accepted         one is generated
+    has run before               accepted      rejected         rejected
+    has run, predates this check recorded      recorded         rejected
 
-Another key starts once somebody chose it (`choose`): by ``aeorsync key import``, or by joining a
-cluster. Where the key lies, in the data folder or in an identity file, makes no difference.
+A different key is accepted once it has been chosen explicitly (`choose`), with ``aeorsync key
+import`` or by joining a cluster. It does not matter whether the key is in the data folder or in an
+identity file.
 """
 
 import shlex
@@ -33,14 +34,14 @@ _NOTED: Final = Note("signing key", "fingerprint", RAW)
 _NAMES: Final = Note("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
 _CHOSEN: Final = Note("signing key", "chosen", TEXT)
-"""Local record of the key that the next start may have instead."""
+"""Local record of a different key that the next start may use."""
 _MAX_NAMES: Final = 8
 
 
 def kept_or_new(folder: DataFolder, repository: Repository) -> SigningKey:
-    """Return the signing key in the data folder; make one if the data is new.
+    """Return the signing key in the data folder, generating one if the data is new.
 
-    Raises `StartupError` if the key is missing, damaged, or another one than the data had.
+    Raises `StartupError` if the key is missing, damaged, or different from the recorded key.
     """
     if not folder.has_key:
         if has_run(repository):
@@ -55,17 +56,17 @@ def kept_or_new(folder: DataFolder, repository: Repository) -> SigningKey:
 
 def has_run(repository: Repository) -> bool:
     """Whether a node ever ran with this data; files may also come from ``aeorsync import``."""
-    # With an identity file, the first release recorded nothing of the key, but had a timetable.
+    # With an identity file, the first release did not record the key, but did store a schedule.
     return any(repository.notes(space) for space in (_NAMES.space, "cron"))
 
 
 def go_on_with(repository: Repository, key: SigningKey, file: Path) -> None:
-    """Have the data remember a key, if it is the one it had, or one that somebody chose.
+    """Record a key in the data, if it is the previous key or was explicitly chosen.
 
-    Where several processes begin at once with new data, that of the first counts.
+    If several processes start concurrently with new data, the first one's key wins.
 
-    ``file`` is where it was found, for people. Raises `StartupError` if the data had another key;
-    nothing was changed.
+    ``file`` is the key's location, for error messages. Raises `StartupError`, with nothing
+    changed, if the data has a different key.
     """
 
     def remember(_: Draft) -> None:
@@ -89,14 +90,15 @@ def go_on_with(repository: Repository, key: SigningKey, file: Path) -> None:
 
 
 def choose(store: NoteStore, key: SigningKey) -> None:
-    """Let the next start have this key, whichever the data had; durable on return."""
+    """Allow the next start to use this key, whatever key is recorded. Durable on return."""
     _CHOSEN.write(store, key.fingerprint)
 
 
 def stay_joined(repository: Repository, key: SigningKey) -> None:
-    """Have a node that got another key by hand ask for none where it joined with the last one.
+    """Prevent a node with a manually imported key from rejoining where it joined before.
 
-    Its settings may name ``--join`` for good. Asked again, that node could give the old key back.
+    The node's settings may specify ``--join`` permanently, and joining again could restore the old
+    key.
     """
     last = _NOTED.read(repository)
     for address, known in JOINED.all(repository).items():
@@ -105,7 +107,7 @@ def stay_joined(repository: Repository, key: SigningKey) -> None:
 
 
 def is_expected(store: NoteStore, key: SigningKey) -> bool:
-    """Whether the data may go on with this key, wherever the key is kept."""
+    """Whether the data may be used with this key, wherever the key is stored."""
     names = _names(store)
     if names[:1] in ([], [key.fingerprint]):
         return True
@@ -125,7 +127,7 @@ def former_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
 def leave_key(folder: DataFolder, repository: Repository) -> SigningKey:
     """Give a node that leaves its cluster a new key, and no former names; durable on return."""
     key = folder.fresh_key()
-    # What the data does not know, the next start learns; so this may end between any two lines.
+    # The next start records a key if none is recorded, so a crash at any point here is safe.
     _NAMES.remove(repository)
     folder.save_signing_key(key)
     _NAMES.write(repository, key.fingerprint)

@@ -143,7 +143,7 @@ class EmbeddedStore(Records):
         return unknown.difference(held)
 
     def _held(self, ids: Collection[bytes]) -> tuple[dict[bytes, int], dict[bytes, Location]]:
-        """Return when indexed chunks were touched, and apart from them those of missing packs."""
+        """Return touch times of indexed chunks, and locations of those in missing packs."""
         rows = list(self._rows("id, touched, pack", ids, types=(bytes, int, int)))
         gone = self._packs.gone({pack for _, _, pack in rows})
         if not gone:

@@ -39,26 +39,28 @@ from aeorsync.storage.store.disk_space import DiskRoom, is_full, refused
 MAGIC = b"aeorsync pack 1\n"
 SEAL_SIZE = 1 << 30
 WRITE_BEHIND = 16 << 20
-"""Bytes after which the system is told to start writing them to the disk, in a long upload."""
+"""Bytes appended in a long upload before the system is asked to start writing to disk."""
 _HEADER = struct.Struct(">32sBII")
 RECORD_HEAD = _HEADER.size
 _MAX_RUN = 2 << 20
-"""Most bytes that one call reads."""
+"""Maximum bytes read in one call."""
 _MAX_GAP = 4096
-"""Most bytes between two chunks that are read together; the bytes between them are dropped."""
+"""Maximum gap in bytes between two chunks that are read together. The gap is discarded."""
 _IOVECS = 512
-"""Most buffers for one writev; the system allows 1024."""
+"""Maximum buffers per writev call. The system allows 1024."""
 _MOST_AT_ONCE = 512 << 10
-"""Approximate bytes for one writev. For a write of several MiB, Linux looks for contiguous memory.
-On a virtual machine, the host mostly has to find and clear that first: 1 GiB written 2 MiB at a
-time took 0.9 to 3 s of system time; with this limit it took 0.4 s."""
+"""Approximate maximum bytes per writev call.
+
+For a write of several MiB, Linux looks for contiguous memory, which the host of a virtual machine
+usually has to find and clear first. Writing 1 GiB in 2 MiB calls took 0.9 to 3 s of system time,
+and 0.4 s with this limit."""
 _PASSING = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR, errno.EACCES, errno.EPERM}
 """Errors on opening or reading a file that do not mean that the file is damaged."""
 
 
 _PAUSE_S: Final = 1.0
 _MAX_PAUSE_S: Final = 30.0
-"""Seconds between two tries to recover from a failed fsync: the first pause, and the longest."""
+"""Initial and maximum delay in seconds between attempts to recover from a failed fsync."""
 _BATCH_BYTES: Final = 8 << 20
 _log = get_logger(__name__)
 
@@ -74,10 +76,10 @@ class Location(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class _Open:
-    """An open pack, closed when the last reader drops it.
+    """An open pack file, closed when the last reference to it is dropped.
 
-    So no reader uses a closed descriptor, which the system may have given to another file. Keep
-    the object, not the descriptor alone.
+    This ensures that no reader uses a closed descriptor, which the system may have reused for
+    another file. Hold a reference to the object, not just the descriptor.
     """
 
     __slots__ = ("descriptor",)
@@ -100,7 +102,7 @@ class Packs:
         offset behind its last indexed record.
         """
         self._folder = folder
-        # Each append asks for one, and making a path takes longer than the write.
+        # Cached, because every append needs a path and building one takes longer than the write.
         self._path: Callable[[int], Path] = lru_cache(lambda number: folder / f"{number:08d}.pack")
         self._append_lock = threading.Lock()
         self._handles: dict[int, _Open] = {}
@@ -112,7 +114,7 @@ class Packs:
         self._place = _identity(folder)
         sizes = self.sizes()
         self.indexed = newest, end  # as it was opened
-        # A pack that is missing may come back, so no other one gets its number.
+        # A missing pack may reappear, so its number is never reused.
         self.newest = max(newest, *sizes, 0)  # 0 without any
         self._end = SEAL_SIZE
         self._begun = 0
@@ -125,7 +127,7 @@ class Packs:
         with self._append_lock:
             self._has_appended = True
             if self._end >= SEAL_SIZE or self.gone([self.newest]):
-                self._start_pack()  # what is written into a removed file ends with this process
+                self._start_pack()  # data written to a removed file is lost on exit
             handle, at = self._handle(self.newest), self._end
             locations: list[Location] = []
             buffers: list[bytes | memoryview] = []
@@ -195,11 +197,11 @@ class Packs:
     def read_all(
         self, places: Mapping[bytes, Location]
     ) -> tuple[dict[bytes, StoredChunk], set[bytes]]:
-        """Return the chunks at many locations, unchecked, and the ids of those it cannot read.
+        """Return unverified chunks at many locations, and the ids of unreadable ones.
 
-        Neighbouring chunks are read in one call; their data are views of the same bytes.
+        Adjacent chunks are read in one call, and their data are views of the same buffer.
 
-        Raises `UnavailableError` if this process has too many files open, or no memory.
+        Raises `UnavailableError` if this process has too many open files or is out of memory.
         """
         read: dict[bytes, StoredChunk] = {}
         failed: set[bytes] = set()
@@ -245,7 +247,7 @@ class Packs:
         return {int(pack.stem): pack.stat().st_size for pack in packs}
 
     def place(self) -> StorageOwnership:
-        """Return whose the folder is: another one is there if its disk is not mounted any more."""
+        """Return whether the folder is still the original. It differs if the disk is unmounted."""
         try:
             return (
                 StorageOwnership.OURS
@@ -266,7 +268,7 @@ class Packs:
                 self._end = SEAL_SIZE
 
     def reopen(self, number: int) -> None:
-        """Read a sealed pack from the file that has its name now."""
+        """Make later reads of a sealed pack open the file that now has its name."""
         self._handles.pop(number, None)
 
     def sealed(self) -> set[int]:
@@ -276,9 +278,9 @@ class Packs:
             return {n for n in self.sizes() if n < self.newest or not is_open}
 
     def cut(self, number: int, end: int) -> int:
-        """Cut a sealed pack at an offset; return the bytes freed.
+        """Truncate a sealed pack at an offset, and return the bytes freed.
 
-        A reader with an old location behind ``end`` fails, and looks up the new one.
+        A reader with an old location beyond ``end`` fails and looks up the new location.
         """
         handle = self._handle(number)
         size = os.fstat(handle.descriptor).st_size
@@ -287,9 +289,10 @@ class Packs:
         return max(0, size - end)
 
     def cut_tails(self, ends: Mapping[int, int]) -> int:
-        """Cut off what earlier processes appended and did not index; return the bytes freed.
+        """Truncate data that earlier processes appended but did not index.
 
-        ``ends`` has the offset behind the last indexed chunk of each pack.
+        ``ends`` holds the end offset of the last indexed chunk of each pack. Returns the bytes
+        freed.
         """
         with self._append_lock:
             if self._has_appended:
@@ -390,20 +393,20 @@ def _write_all(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
 
 
 class Pending:
-    """The pending chunks. Safe from any thread, unless a method says otherwise.
+    """Chunks that are appended but not yet indexed. Thread-safe unless noted otherwise.
 
-        put      appends chunks: they are readable, not durable
-        sync     makes the packs durable by fsync; then the store indexes the chunks in one
-                 transaction and calls `drop`
+        put      appends chunks, which are then readable but not durable
+        sync     fsyncs the packs; the store then indexes the chunks in one transaction
+                 and calls `drop`
         mend     recovers after a failed fsync
 
-    When Linux fails to write pages to the disk, it reports the error once, drops the pages, and
-    lets the next fsync succeed. So a later fsync of the same file proves nothing about chunks
-    appended before the failure. `mend` reads all pending chunks back, checks them, appends them to
-    a new pack and syncs that. Until this succeeds, every write is refused.
+    When Linux fails to write pages to disk, it reports the error once, drops the pages, and lets
+    the next fsync succeed. A later fsync of the same file therefore proves nothing about chunks
+    appended before the failure. `mend` reads all pending chunks back, verifies them, appends them
+    to a new pack and syncs that pack. Until this succeeds, every write is rejected.
 
-    If a chunk cannot be read back, it is lost, though a client may have been told that it is held.
-    Then all writes are refused until the node is restarted.
+    A chunk that cannot be read back is lost, although it may have been reported to a client as
+    stored. All writes are then rejected until the node is restarted.
     """
 
     def __init__(self, packs: Packs, wall: WallClock, room: DiskRoom) -> None:
@@ -413,8 +416,8 @@ class Pending:
         self._places: dict[bytes, Location] = {}
         self.size = 0  # stored bytes of all pending chunks
         self._lock = threading.Lock()
-        # Held from an append until its locations are recorded here. So a thread that holds it can
-        # tell in which packs no chunk will be indexed any more.
+        # Held from an append until its locations are recorded here. The holder can therefore
+        # determine which packs will receive no more indexed chunks.
         self.put_lock = threading.Lock()
         self._failure: str | None = None
         self._is_lost = False

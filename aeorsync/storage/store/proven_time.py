@@ -1,10 +1,11 @@
-"""A clock for decisions that cannot be undone, such as removing old files for good.
+"""A clock for irreversible decisions, such as permanently removing old files.
 
-The wall clock may be wrong for a while: years behind until the machine gets the time from the
-network, or far ahead after a typing mistake. Data removed by such a clock would be lost. So
-*proven* time follows the wall clock, but at most `PACE` times as fast as the monotonic clock of
-this process. While the wall clock is right, the two are equal. If it jumps ahead by a day, proven
-time needs an hour to reach it, and only does so if the wall clock stays ahead for that hour.
+The wall clock may be temporarily wrong: years behind until the machine gets the time from the
+network, or far ahead after a typing mistake. Removing data by such a clock would lose it. *Proven*
+time therefore follows the wall clock, but advances at most `PACE` times as fast as this process's
+monotonic clock. While the wall clock is correct, the two are equal. If the wall clock jumps ahead
+by a day, proven time takes an hour to catch up, and does so only if the wall clock stays ahead for
+that hour.
 """
 
 import threading

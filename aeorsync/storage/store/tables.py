@@ -53,7 +53,7 @@ from aeorsync.storage.store.packs import Location
 
 HEAD: Final = Note("head", "current", packed(Head))
 KEPT: Final = Note("nodes", "kept", DECIMAL)
-"""Replaced tree nodes that were born until then stay; -1 for none."""
+"""Replaced tree nodes born up to this seq are retained. -1 means none."""
 END: Final = Note("packs", "end", packed(tuple[int, int]))
 """The newest pack, and where its last indexed chunk ends."""
 _OWN = {EPOCHS.key, HEAD.key, KEPT.key}
@@ -66,9 +66,9 @@ _MAX_PROBLEMS: Final = 100
 
 
 class Records:
-    """Base class of `storage.store.embedded.EmbeddedStore`; `Movable` documents its methods.
+    """Base class of `storage.store.embedded.EmbeddedStore`. `Movable` documents its methods.
 
-    The lock of the folder keeps other processes away.
+    The folder lock excludes other processes.
     """
 
     is_shared = False
@@ -285,7 +285,7 @@ def mark_conflicts(db: sqlite3.Connection, conflicts: dict[bytes, bool]) -> None
     if not conflicts:
         return
     new, gone = ([(key,) for key, now in conflicts.items() if now is one] for one in (True, False))
-    # Mostly there is no conflict at all, and a folder that is deleted has many files.
+    # Usually there are no conflicts at all, while a deleted folder can have many files.
     if gone and db.execute("SELECT 1 FROM conflicts LIMIT 1").fetchone():
         db.executemany("DELETE FROM conflicts WHERE key = ?", gone)
     db.executemany("INSERT OR IGNORE INTO conflicts (key) VALUES (?)", new)
@@ -313,10 +313,10 @@ def write_head(db: sqlite3.Connection, head: Head) -> None:
 
 
 def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
-    """Add kept answers, and remove the oldest beyond `MAX_ANSWERS` bytes.
+    """Add stored responses, and remove the oldest beyond `MAX_ANSWERS` bytes.
 
-    The number of an answer is the sum of the bytes of all answers up to its end. So the difference
-    to the newest number tells how many bytes came after it.
+    The number of a response is the cumulative size of all responses up to and including it. Its
+    difference from the newest number is therefore the number of bytes stored after it.
     """
     if not answers:
         return
