@@ -293,7 +293,9 @@ class FileReader:
                 raise _missing(lost)
             plain = self._unpack(found[name])
             if len(plain) != size:
-                raise CorruptError(f"chunk {name.hex()} has another size than its file says")
+                raise CorruptError(
+                    f"chunk {name.hex()} does not have the size that its file specifies"
+                )
             low, high = max(0, start - offset), min(size, stop - offset)
             yield plain if (low, high) == (0, size) else memoryview(plain)[low:high]
 

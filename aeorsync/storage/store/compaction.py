@@ -228,7 +228,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
         ends |= dict.fromkeys(grown(AWAY.form.decode(value), packs.sizes()), sys.maxsize)
     freed = packs.cut_tails(ends)
     if freed:
-        _log.warning("the disk was full: what was never committed is gone", freed=freed)
+        _log.warning("the disk was full: uncommitted data was removed", freed=freed)
     return freed
 
 

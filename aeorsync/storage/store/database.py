@@ -157,8 +157,9 @@ class Database:
         """
         if _identity(self._path) != self._file:
             raise UnavailableError(
-                "the data folder was moved or replaced while the node ran, or its disk fails;"
-                " nothing was changed. Stop the node, see to that, and start it again"
+                "the data folder was moved or replaced while the node ran, or its disk "
+                "fails; nothing was changed. Stop the node, fix the problem, and start it "
+                "again"
             )
 
     def rows(self, query: str, values: Sequence[object] = ()) -> list[Any]:
@@ -298,7 +299,7 @@ def _convert_error(error: sqlite3.Error, doing: str | None = None) -> AeorError:
         return kind(f"the disk did not confirm a write: {error}; {text}")
     if doing is None:
         return kind(f"the disk refused a write: {error}; nothing was changed")
-    return kind(f"the disk does not let us {doing} now: {error}; nothing was lost")
+    return kind(f"cannot {doing} now because of a disk error: {error}; nothing was lost")
 
 
 _MAX_BATCH: Final = 64

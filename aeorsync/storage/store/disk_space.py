@@ -186,7 +186,7 @@ class DiskRoom(Room):
         with self._lock:
             if not self._reserve.give():
                 return False
-        _log.warning("the disk is full: the database lives on its reserve", disk=str(self._folder))
+        _log.warning("the disk is full: the database is using its reserve", disk=str(self._folder))
         self.relief()
         return True
 
@@ -222,7 +222,10 @@ def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableErr
 
 def no_room(size: int, spare: int) -> str:
     """Return the message for a file of ``size`` bytes when only ``spare`` bytes are free."""
-    return f"no room on the disk of this node: {format_size(size)} needed, {format_size(spare)} free for files"
+    return (
+        f"no room on the disk of this node: {format_size(size)} needed, {format_size(spare)} "
+        "free for files"
+    )
 
 
 def format_size(size: int) -> str:

@@ -47,9 +47,9 @@ class FolderLock:
             # Some network file systems cannot lock a folder; then the lock of the file is enough.
             if not flags & os.O_DIRECTORY:
                 text = (
-                    f"{path} cannot be locked ({error.strerror}), so nobody would keep two"
-                    " processes off this data. Start the lock service of that disk, or choose"
-                    " another one"
+                    f"{path} cannot be locked ({error.strerror}), so two processes could use "
+                    "this data at the same time. Start the lock service of that disk, or "
+                    "choose another disk"
                 )
                 raise LockedError(text) from error
 

@@ -61,6 +61,6 @@ def refuse_moved(store: Store) -> None:
     place = ARRIVING.read(store)
     if place is not None:
         raise CorruptError(
-            f"not all data of this node has arrived here from {place}: run the same"
-            " aeorsync move again, which finishes that"
+            f"not all data of this node has arrived here from {place}: run the same aeorsync "
+            "move again to finish the move"
         )

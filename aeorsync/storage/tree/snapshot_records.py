@@ -167,7 +167,9 @@ def read_every(view: View, read: ReadContent) -> tuple[list[Snapshot], list[Fork
     snapshots, are_all = _read_all(view, read, SNAPSHOTS, Snapshot)
     forks, are_all_forks = _read_all(view, read, FORKS, Fork)
     if not (are_all and are_all_forks):
-        raise CorruptError("the record of a snapshot or a fork is damaged; all is kept meanwhile")
+        raise CorruptError(
+            "the record of a snapshot or a fork is damaged; all data is kept until it is repaired"
+        )
     return snapshots, forks
 
 
