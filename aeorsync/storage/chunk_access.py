@@ -81,9 +81,9 @@ class Readable:
         rest = [name for name in ids if name not in found]
         if not rest or self._access.is_nobody:
             return found
-        base = self._follow()
+        database = self._follow()
         for marks, batch in batches(rest):
-            rows = base.execute(f"SELECT id FROM held WHERE id IN ({marks})", batch)  # noqa: S608
+            rows = database.execute(f"SELECT id FROM held WHERE id IN ({marks})", batch)  # noqa: S608
             found.update(row[0] for row in rows)
         return found
 
@@ -93,9 +93,9 @@ class Readable:
             self._drop()
 
     def _drop(self) -> None:
-        base, self._base = self._base, None
-        if base is not None:
-            base.close()
+        database, self._base = self._base, None
+        if database is not None:
+            database.close()
 
     def _follow(self) -> sqlite3.Connection:
         """Update the temporary database to the current head, and return it."""
@@ -115,10 +115,10 @@ class Readable:
             self._seq = seq
             return self._base
 
-    def _walk(self, base: sqlite3.Connection, view: View) -> None:
-        base.execute("BEGIN")
-        self._insert(base, self._readable_items(view))
-        base.execute("COMMIT")
+    def _walk(self, database: sqlite3.Connection, view: View) -> None:
+        database.execute("BEGIN")
+        self._insert(database, self._readable_items(view))
+        database.execute("COMMIT")
 
     def _readable_items(self, view: View) -> Iterator[tuple[bytes, bytes]]:
         for text in self._access.bounds(Op.READ):
@@ -129,22 +129,22 @@ class Readable:
                 yield key, data
             yield from view.walk(path)
 
-    def _catch_up(self, base: sqlite3.Connection, view: View) -> None:
+    def _catch_up(self, database: sqlite3.Connection, view: View) -> None:
         seq, end = self._seq, view.head.seq
-        base.execute("BEGIN")
+        database.execute("BEGIN")
         while seq < end:
             rows = self._repository.changes(seq, _ROWS)
             keys = {row.key for row in rows if row.seq <= end}
             if not rows:
                 break
             seq = rows[-1].seq
-            base.executemany("DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys))
+            database.executemany("DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys))
             datas = ((key, view.live_data(key)) for key in keys)
-            self._insert(base, ((key, data) for key, data in datas if data is not None))
-        base.execute("COMMIT")
+            self._insert(database, ((key, data) for key, data in datas if data is not None))
+        database.execute("COMMIT")
 
-    def _insert(self, base: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
-        base.executemany(
+    def _insert(self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]) -> None:
+        database.executemany(
             "INSERT OR IGNORE INTO held (id, place) VALUES (?, ?)",
             ((name, hash(key)) for key, data in items for name in self._chunks(key, data)),
         )
@@ -154,8 +154,8 @@ class Readable:
         path = from_key(key)
         if is_system_key(key) or not self._access.may(path, Op.READ):
             return
-        sight = visible_versions(decode_entry(data))
-        for version in (sight.winner, *sight.losers):
+        visible = visible_versions(decode_entry(data))
+        for version in (visible.winner, *visible.losers):
             if version.kind == Kind.FILE and not version.deleted:
                 yield from chunks_of(self._repository, version.content)
 
@@ -172,11 +172,11 @@ def chunks_of(repository: Repository, content: Content) -> Iterator[bytes]:
 
 
 def _new_base() -> sqlite3.Connection:
-    base = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+    database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
     for setting in ("journal_mode=OFF", "synchronous=OFF", "cache_size=-8192"):
-        base.execute(f"PRAGMA {setting}")
-    base.executescript(_SCHEMA)
-    return base
+        database.execute(f"PRAGMA {setting}")
+    database.executescript(_SCHEMA)
+    return database
 
 
 class _Note(NamedTuple):
