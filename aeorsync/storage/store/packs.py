@@ -496,7 +496,7 @@ class Pending:
         try:
             self._packs.sync()
         except OSError as error:
-            self._note(error)
+            self._record_failure(error)
             raise refused(error) from error
 
     def mend(self) -> None:
@@ -515,7 +515,7 @@ class Pending:
             then = what if self._is_lost else "it is tried again by itself"
             raise UnavailableError(f"{self._failure}; nothing was changed; {then}")
 
-    def _note(self, error: OSError) -> None:
+    def _record_failure(self, error: OSError) -> None:
         self._failure = f"the disk failed to keep what it had taken ({error.strerror})"
         self._retry_at = self._wall.monotonic() + self._pause_s
         self._pause_s = min(self._pause_s * 2, _MAX_PAUSE_S)
@@ -535,7 +535,7 @@ class Pending:
             self._is_lost = True
             self._failure = f"the disk lost data it had taken ({error.message})"
         except OSError as error:
-            self._note(error)
+            self._record_failure(error)
         else:
             with self._lock:
                 self._places.update({n: at for n, at in moved.items() if n in self._places})
