@@ -509,7 +509,7 @@ class Pending:
             return
         if not self._is_lost and self._wall.monotonic() >= self._retry_at:
             with self.put_lock:
-                self._move()
+                self._copy_to_new_pack()
         if self._failure is not None:
             what = "see to the disk, then restart the node"
             then = what if self._is_lost else "it is tried again by itself"
@@ -521,7 +521,7 @@ class Pending:
         self._pause_s = min(self._pause_s * 2, _MAX_PAUSE_S)
         _log.error("nothing is written until the disk keeps it", reason=str(error))
 
-    def _move(self) -> None:
+    def _copy_to_new_pack(self) -> None:
         """Copy all pending chunks to a new pack, durably, or leave everything as it is."""
         before = self._packs.newest
         self._packs.seal(before)
