@@ -161,7 +161,7 @@ class DataFolder:
         except OSError as error:
             raise _not_yet(f"{self.path} cannot be looked at: {error.strerror}") from error
 
-    def check_lived_in(self) -> None:
+    def check_initialized(self) -> None:
         """Check that a node has used this folder and can use it again. Changes nothing."""
         with suppress(PermissionError):  # `check` reports it
             if self.is_new:

@@ -73,7 +73,7 @@ def export_key(
 
     folder = DataFolder(data)
     if not folder.has_key:
-        folder.check_lived_in()
+        folder.check_initialized()
         text = (
             f"{data} has no signing.key. If the node has an identity file (--auth "
             "file://PATH), copy that file, which contains the key. Otherwise export the key "
@@ -181,7 +181,7 @@ def leave(
     from aeorsync.storage.identities import new_node_id  # noqa: PLC0415
 
     folder = DataFolder(data)
-    folder.check_lived_in()
+    folder.check_initialized()
     had_key = folder.has_key
     with closing(open_repository(folder, new_node_id())) as repository:
         try:
@@ -234,7 +234,7 @@ def emergency_reset(
     from aeorsync.storage.records.accounts import Accounts  # noqa: PLC0415
 
     folder = DataFolder(data)
-    folder.check_lived_in()
+    folder.check_initialized()
     with closing(open_repository(folder, new_node_id())) as repository:
         confirm(
             f"Revoke all root keys of {data}, here and on every node of its cluster?",

@@ -119,7 +119,7 @@ def _opened(data: str | None, *, importing: bool = False) -> Iterator[Repository
     if importing:
         folder.check()
     else:
-        folder.check_lived_in()
+        folder.check_initialized()
     was_there = folder.path.exists()
     folder.make()
     try:

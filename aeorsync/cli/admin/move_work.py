@@ -32,7 +32,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
     log.set_up("pretty")  # else warnings of the stores would go to standard output
     place, file = _shared(settings)
     folder = DataFolder(settings.data)
-    folder.check_lived_in()
+    folder.check_initialized()
     if folder.granted() is not None:
         text = f"{folder.path} has an unfinished cluster join; start the node once, then stop it"
         raise StartupError(text, Exit.DATA_UNUSABLE)
