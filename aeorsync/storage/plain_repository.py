@@ -78,7 +78,7 @@ class PlainRepository:
 
     def upload(self, *, is_ours: bool = False) -> Upload:
         """Start storing a file; the caller commits the content that ``finish`` returns."""
-        return Upload(self._store, self._writer.sweep_guard.prove(), self._taker(is_ours=is_ours))
+        return Upload(self._store, self._writer.sweep_guard.prove(), self._space_checker(is_ours=is_ours))
 
     def store_small(self, data: bytes, *, is_ours: bool = True) -> Content:
         """Store a file whose bytes are all in memory; see `upload`."""
@@ -86,7 +86,7 @@ class PlainRepository:
         upload.feed(data)
         return upload.finish()
 
-    def _taker(self, *, is_ours: bool) -> Callable[[int], None]:
+    def _space_checker(self, *, is_ours: bool) -> Callable[[int], None]:
         """Return the function that checks for free disk space; our own records need no check."""
         return (lambda _: None) if is_ours else self._store.room.take
 

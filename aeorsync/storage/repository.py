@@ -194,7 +194,7 @@ class Repository(PlainRepository):
         Raises `CorruptError` if one does not match its name; none was stored.
         """
         plain = [unpack(chunk) for chunk in chunks]
-        take = self._taker(is_ours=is_ours)
+        take = self._space_checker(is_ours=is_ours)
         return Taken(plain, store_chunks(self._store, chunks, take, compresses=compresses))
 
     def compose(self, plans: Sequence[Plan], known: Known) -> list[Content]:
