@@ -54,7 +54,7 @@ _MOST_AT_ONCE = 512 << 10
 For a write of several MiB, Linux looks for contiguous memory, which the host of a virtual machine
 usually has to find and clear first. Writing 1 GiB in 2 MiB calls took 0.9 to 3 s of system time,
 and 0.4 s with this limit."""
-_PASSING = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR, errno.EACCES, errno.EPERM}
+_TRANSIENT_ERRORS = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR, errno.EACCES, errno.EPERM}
 """Errors on opening or reading a file that do not mean that the file is damaged."""
 
 
@@ -185,7 +185,7 @@ class Packs:
         except FileNotFoundError as error:
             raise CorruptError(f"pack {location.pack} is gone") from error
         except OSError as error:
-            if error.errno in _PASSING:
+            if error.errno in _TRANSIENT_ERRORS:
                 text = f"pack {location.pack} cannot be read now: {error.strerror}; try later"
                 raise UnavailableError(text) from error
             text = f"the disk cannot read pack {location.pack}: {error.strerror}"
