@@ -48,7 +48,7 @@ _MAX_GAP = 4096
 """Maximum gap in bytes between two chunks that are read together. The gap is discarded."""
 _IOVECS = 512
 """Maximum buffers per writev call. The system allows 1024."""
-_MOST_AT_ONCE = 512 << 10
+_MAX_WRITE_BYTES = 512 << 10
 """Approximate maximum bytes per writev call.
 
 For a write of several MiB, Linux looks for contiguous memory, which the host of a virtual machine
@@ -381,7 +381,7 @@ def runs(places: Mapping[bytes, Location]) -> Iterator[list[tuple[bytes, Locatio
 
 def _write_all(handle: int, buffers: list[bytes | memoryview], at: int) -> None:
     """Write all buffers at an offset, in several calls if needed."""
-    for batch in by_size(buffers, len, _MOST_AT_ONCE, _IOVECS):
+    for batch in by_size(buffers, len, _MAX_WRITE_BYTES, _IOVECS):
         total, written = sum(map(len, batch)), os.pwritev(handle, batch, at)
         if written != total:
             rest = memoryview(b"".join(batch))[written:]
