@@ -75,7 +75,7 @@ class Location(msgspec.Struct, frozen=True, array_like=True, gc=False):
     codec: int  # 0 plain, 1 zstd
 
 
-class _Open:
+class _OpenPack:
     """An open pack file, closed when the last reference to it is dropped.
 
     This ensures that no reader uses a closed descriptor, which the system may have reused for
@@ -105,7 +105,7 @@ class Packs:
         # Cached, because every append needs a path and building one takes longer than the write.
         self._path: Callable[[int], Path] = lru_cache(lambda number: folder / f"{number:08d}.pack")
         self._append_lock = threading.Lock()
-        self._handles: dict[int, _Open] = {}
+        self._handles: dict[int, _OpenPack] = {}
         self._unsynced: set[int] = set()
         self._removed: set[int] = set()
         self.failures = 0  # number of times an fsync has failed
@@ -330,7 +330,7 @@ class Packs:
         if self.place() is not StorageOwnership.OURS:
             raise OSError(errno.ENOENT, "the folder of the packs is not there any more")
         number = self.newest + 1
-        handle = _Open(self._path(number), os.O_CREAT | os.O_EXCL)
+        handle = _OpenPack(self._path(number), os.O_CREAT | os.O_EXCL)
         try:
             _write_all(handle.descriptor, [MAGIC], 0)
             sync_folder(self._folder)
@@ -347,10 +347,10 @@ class Packs:
         self._end = len(MAGIC)
         self._begun = 0
 
-    def _handle(self, number: int) -> _Open:
+    def _handle(self, number: int) -> _OpenPack:
         handle = self._handles.get(number)
         if handle is None:
-            handle = self._handles.setdefault(number, _Open(self._path(number)))
+            handle = self._handles.setdefault(number, _OpenPack(self._path(number)))
             if number in self._removed:
                 self._handles.pop(number, None)
         return handle
