@@ -56,7 +56,7 @@ KEPT: Final = Note("nodes", "kept", DECIMAL)
 """Replaced tree nodes born up to this seq are retained. -1 means none."""
 END: Final = Note("packs", "end", packed(tuple[int, int]))
 """The newest pack, and where its last indexed chunk ends."""
-_OWN = {EPOCHS.key, HEAD.key, KEPT.key}
+_INTERNAL_NOTES = {EPOCHS.key, HEAD.key, KEPT.key}
 """Local records about the database itself."""
 
 
@@ -169,7 +169,7 @@ class Records:
             {
                 (space, name): check_note(space, name, value, kept)
                 for space, name, value, kept in rows("SELECT space, name, value, sum FROM notes")
-                if space not in {UNREAD.space, "packs"} and (space, name) not in _OWN
+                if space not in {UNREAD.space, "packs"} and (space, name) not in _INTERNAL_NOTES
             },
             dict(rows("SELECT name, value FROM answers ORDER BY number")),
         )
