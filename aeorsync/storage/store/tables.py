@@ -217,8 +217,8 @@ class Records:
             return [
                 *found,
                 *(("feed", f"row {seq} is damaged") for seq in changes),
-                *(("feed", f"the place of root {_shown(one)} in it is damaged") for one in roots),
-                *(("database", f"when tree node {_shown(n)} was made is damaged") for n in births),
+                *(("feed", f"the place of root {_format_id(one)} in it is damaged") for one in roots),
+                *(("database", f"when tree node {_format_id(n)} was made is damaged") for n in births),
             ]
         with database.transaction() as db:
             if changes:
@@ -374,5 +374,5 @@ def _damaged_numbers(database: Database, query: str) -> Iterator[Any]:
             yield name
 
 
-def _shown(name: object) -> str:
+def _format_id(name: object) -> str:
     return name.hex() if isinstance(name, bytes) else repr(name)
