@@ -38,7 +38,7 @@ from aeorsync.storage.store.database import batches
 from aeorsync.storage.store.notes import RAW, Notes
 from aeorsync.storage.tree.views import View, is_system_key
 
-TOLD_MS: Final = 3_600_000
+LISTED_ACCESS_MS: Final = 3_600_000
 _MAX_BEHIND = 100_000
 """Maximum number of changes applied incrementally. With more, the whole tree is reread."""
 _ROWS = 1000
@@ -72,12 +72,12 @@ class Readable:
     def tell(self, ids: Collection[bytes]) -> None:
         """Allow access for an hour to chunks listed in a response to such a client."""
         now_ms = self._wall.now_ms()
-        self._told.forget(now_ms - TOLD_MS)
+        self._told.forget(now_ms - LISTED_ACCESS_MS)
         self._told.add(ids, now_ms)
 
     def find(self, ids: Collection[bytes]) -> set[bytes]:
         """Return those chunks that may be read."""
-        found = self._told.found(ids, self._wall.now_ms() - TOLD_MS)
+        found = self._told.found(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
         rest = [name for name in ids if name not in found]
         if not rest or self._access.is_nobody:
             return found

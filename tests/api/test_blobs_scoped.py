@@ -8,7 +8,7 @@ from uuid import uuid4
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.chunk_access import DAY_MS, TOLD_MS
+from aeorsync.storage.chunk_access import DAY_MS, LISTED_ACCESS_MS
 from aeorsync.wire.sync import IDS_TYPE
 from tests.api.blob_calls import (
     check,
@@ -78,7 +78,7 @@ def test_what_a_diff_told_can_be_fetched_although_it_was_replaced(call: Browser)
     put(call.repository, "/open/a", b"two")
     assert readable(call, token, b"one", b"two", b"hidden") == [b"one", b"two"]
     assert readable(call, call.here.key(("/open/**", "-r------")), b"one", b"two") == [b"two"]
-    call.here.wait(TOLD_MS)
+    call.here.wait(LISTED_ACCESS_MS)
     assert readable(call, token, b"one", b"two") == [b"two"]
 
 
