@@ -105,7 +105,7 @@ class Readable:
             try:
                 if self._base is None or not can_follow or seq - self._seq > _MAX_BEHIND:
                     self._drop()
-                    self._base = _new_base()
+                    self._base = _create_database()
                     self._walk(self._base, view)
                 elif seq > self._seq:
                     self._catch_up(self._base, view)
@@ -171,7 +171,7 @@ def chunks_of(repository: Repository, content: Content) -> Iterator[bytes]:
         yield from (name for _, name, _ in repository.references(content))
 
 
-def _new_base() -> sqlite3.Connection:
+def _create_database() -> sqlite3.Connection:
     database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
     for setting in ("journal_mode=OFF", "synchronous=OFF", "cache_size=-8192"):
         database.execute(f"PRAGMA {setting}")
