@@ -179,7 +179,7 @@ def _create_database() -> sqlite3.Connection:
     return database
 
 
-class _Note(NamedTuple):
+class _UploadBatch(NamedTuple):
     at_ms: int
     name: str
     size: int
@@ -252,7 +252,7 @@ class UploadedChunks:
         self._limit = limit
         self._lock = threading.Lock()
         self._ids: IdSet | None = None
-        self._notes: deque[_Note] = deque()
+        self._notes: deque[_UploadBatch] = deque()
         self._count = 0
 
     def note(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
@@ -270,7 +270,7 @@ class UploadedChunks:
             name = f"{at_ms:015d} {owner.hex()} {randomness.token_hex(8)}"
             UPLOADED.at(name).write(self._store, b"".join(ids))
             known.add([owner + chunk for chunk in ids], at_ms)
-            self._notes.append(_Note(at_ms, name, len(ids)))
+            self._notes.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
             self._trim(known, at_ms)
         return before
@@ -300,7 +300,7 @@ class UploadedChunks:
             at_ms, prefix = int(moment), bytes.fromhex(owner)
             ids = [prefix + joined[at : at + _ID] for at in range(0, len(joined), _ID)]
             known.add(ids, at_ms)
-            self._notes.append(_Note(at_ms, name, len(ids)))
+            self._notes.append(_UploadBatch(at_ms, name, len(ids)))
             self._count += len(ids)
         self._ids = known
         self._trim(known, self._wall.now_ms())
