@@ -45,7 +45,7 @@ _KEY_REMEDY = (
     " aeorsync key export there, aeorsync key import here. If it is lost for good, go on with all"
     " files as a cluster of its own: aeorsync leave -D DATA"
 )
-_OURS = {
+_KNOWN_FILES = {
     _UNSHOWN,
     "lock",
     "meta.sqlite3",
@@ -151,7 +151,7 @@ class DataFolder:
         if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
             raise _unusable(f"{path} cannot be written to by this user")
         names = {entry.name for entry in path.iterdir()}
-        if names and not names & _OURS:
+        if names and not names & _KNOWN_FILES:
             raise _unusable(f"{path} holds other files; choose a new or an empty folder with -D")
         self._check_whole()
 
