@@ -58,7 +58,7 @@ from aeorsync.storage.signing_key import (
     former_names,
     go_on_with,
     has_run,
-    kept_or_new,
+    load_or_create_key,
 )
 from aeorsync.storage.snapshots.snapshots import auto_snapshot, commit
 
@@ -296,7 +296,7 @@ def _load_keys(
         return Data(
             repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys
         )
-    key = kept_or_new(folder, repository)
+    key = load_or_create_key(folder, repository)
     accounts = Accounts(repository)
     # An AeorDB node does not replicate its API keys, so this node needs a root key of its own.
     has_cluster = bool(JOINED.all(repository))

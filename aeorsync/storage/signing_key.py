@@ -38,7 +38,7 @@ _CHOSEN: Final = Note("signing key", "chosen", TEXT)
 _MAX_NAMES: Final = 8
 
 
-def kept_or_new(folder: DataFolder, repository: Repository) -> SigningKey:
+def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey:
     """Return the signing key in the data folder, generating one if the data is new.
 
     Raises `StartupError` if the key is missing, damaged, or different from the recorded key.

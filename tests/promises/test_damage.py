@@ -21,7 +21,7 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.data_folder import open_repository as open_folder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.signing_key import choose, kept_or_new
+from aeorsync.storage.signing_key import choose, load_or_create_key
 from tests.support.cycles import noise, remove
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
 from tests.tools.length import TIMES
@@ -320,17 +320,17 @@ KEYS: dict[str, Callable[[Path], object]] = {
 def test_a_damaged_signing_key_is_never_replaced_by_a_new_one(tmp_path: Path, name: str) -> None:
     folder = DataFolder(tmp_path)
     repository = open_repository(tmp_path)
-    key = kept_or_new(folder, repository)
-    assert kept_or_new(folder, repository) == key
+    key = load_or_create_key(folder, repository)
+    assert load_or_create_key(folder, repository) == key
     KEYS[name](tmp_path / "signing.key")
     with pytest.raises(StartupError, match="aeorsync key import here") as refused:
-        kept_or_new(folder, repository)
+        load_or_create_key(folder, repository)
     assert refused.value.exit_code == 5
     assert "nothing was changed" in refused.value.message
     # What it says, done.
     shutil.rmtree(tmp_path / "signing.key", ignore_errors=True)
     folder.save_signing_key(key)
-    assert kept_or_new(folder, repository) == key
+    assert load_or_create_key(folder, repository) == key
     repository.close()
 
 
@@ -341,11 +341,11 @@ def test_a_signing_key_of_an_older_version_is_read_and_another_one_may_be_import
     repository = open_repository(tmp_path)
     old = DataFolder.fresh_key()
     (tmp_path / "signing.key").write_text(old.to_text() + "\n")
-    assert kept_or_new(folder, repository) == old
+    assert load_or_create_key(folder, repository) == old
     other = DataFolder.fresh_key()
     choose(repository, other)
     folder.save_signing_key(other)
-    assert kept_or_new(folder, repository) == other
+    assert load_or_create_key(folder, repository) == other
     repository.close()
 
 

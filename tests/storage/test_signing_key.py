@@ -14,7 +14,7 @@ from aeorsync.storage.signing_key import (
     former_names,
     go_on_with,
     has_run,
-    kept_or_new,
+    load_or_create_key,
     leave_key,
 )
 from tests.support.repositories import memory_repository, put
@@ -54,30 +54,30 @@ def test_another_key_begins_once_somebody_chose_it_and_only_that_one(node, keys)
 def test_imported_files_have_no_key_yet(node, tmp_path):
     folder = DataFolder(tmp_path)
     put(node, "/mine", b"1")
-    assert kept_or_new(folder, node) == folder.kept_key()
+    assert load_or_create_key(folder, node) == folder.kept_key()
 
 
 def test_data_of_before_learns_its_key_and_never_gets_a_new_one(node, tmp_path, keys):
     folder = DataFolder(tmp_path)
     node.set_note("cron", "gc", b"")  # all that the first release left of an identity file
     with pytest.raises(StartupError, match="is gone; nothing was changed"):
-        kept_or_new(folder, node)
+        load_or_create_key(folder, node)
     assert not folder.has_key
     folder.save_signing_key(keys[0])
-    assert kept_or_new(folder, node) == keys[0]
+    assert load_or_create_key(folder, node) == keys[0]
     folder.save_signing_key(keys[1])
     with pytest.raises(StartupError, match="key import"):
-        kept_or_new(folder, node)
+        load_or_create_key(folder, node)
 
 
 def test_a_node_that_left_goes_on_wherever_that_was_cut_short(node, tmp_path, keys):
     folder = DataFolder(tmp_path)
     folder.save_signing_key(keys[0])
-    assert kept_or_new(folder, node) == keys[0]
+    assert load_or_create_key(folder, node) == keys[0]
     with patch.object(folder, "save_signing_key", side_effect=OSError), pytest.raises(OSError):
         leave_key(folder, node)
-    assert kept_or_new(folder, node) == keys[0]
-    assert leave_key(folder, node) == kept_or_new(folder, node) != keys[0]
+    assert load_or_create_key(folder, node) == keys[0]
+    assert leave_key(folder, node) == load_or_create_key(folder, node) != keys[0]
 
 
 def test_a_node_that_left_refuses_the_identity_file_of_its_old_cluster(node, tmp_path, keys):

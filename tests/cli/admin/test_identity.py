@@ -12,7 +12,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.data_folder import DataFolder, GrantedJoin
-from aeorsync.storage.signing_key import kept_or_new
+from aeorsync.storage.signing_key import load_or_create_key
 from tests.cli.conftest import Call
 from tests.support.repositories import open_repository, put
 
@@ -153,7 +153,7 @@ def test_only_the_original_key_is_restored_without_confirmation(
 ) -> None:
     repository = open_repository(folder.path)
     put(repository, "/mine", b"1")
-    assert kept_or_new(folder, repository) == OLD
+    assert load_or_create_key(folder, repository) == OLD
     repository.close()
     (folder.path / "signing.key").unlink()
     key("import", file, "-D", folder.path, code=Exit.USAGE)

@@ -15,7 +15,7 @@ from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.records.members import JOINING, Members
 from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.signing_key import kept_or_new
+from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.clock import FakeClock
 from tests.support.repositories import exchange, files, memory_repository, put, put_many
 
@@ -44,7 +44,7 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
 
 def test_who_is_cut_short_while_leaving_cannot_be_linked_again(folder: DataFolder) -> None:
     with closing(open_repository(folder, 7)) as repository:
-        old = kept_or_new(folder, repository)
+        old = load_or_create_key(folder, repository)
         with patch.object(repository, "commit", side_effect=SystemExit), pytest.raises(SystemExit):
             make_standalone(folder, repository)
         assert folder.kept_key().fingerprint != old.fingerprint
