@@ -53,10 +53,10 @@ from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
     JOINED,
+    bind_key,
     choose,
     fingerprint,
     former_names,
-    go_on_with,
     has_run,
     load_or_create_key,
 )
@@ -89,7 +89,7 @@ class IdentityKeys:
         """Return the node's signing key; reject data that belongs to another key."""
         key = SigningKey.from_text(self.identity.signing_key)
         try:
-            go_on_with(repository, key, self.file)
+            bind_key(repository, key, self.file)
         except StartupError:
             if self.new_root_key is not None:
                 # Another machine began with the same data a moment ago: its file is to be copied.

@@ -138,7 +138,9 @@ class Readable:
             if not rows:
                 break
             seq = rows[-1].seq
-            database.executemany("DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys))
+            database.executemany(
+                "DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys)
+            )
             datas = ((key, view.live_data(key)) for key in keys)
             self._insert(database, ((key, data) for key, data in datas if data is not None))
         database.execute("COMMIT")

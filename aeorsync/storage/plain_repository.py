@@ -78,7 +78,9 @@ class PlainRepository:
 
     def upload(self, *, is_ours: bool = False) -> Upload:
         """Start storing a file; the caller commits the content that ``finish`` returns."""
-        return Upload(self._store, self._writer.sweep_guard.prove(), self._space_checker(is_ours=is_ours))
+        return Upload(
+            self._store, self._writer.sweep_guard.prove(), self._space_checker(is_ours=is_ours)
+        )
 
     def store_small(self, data: bytes, *, is_ours: bool = True) -> Content:
         """Store a file whose bytes are all in memory; see `upload`."""

@@ -48,7 +48,7 @@ def load_or_create_key(folder: DataFolder, repository: Repository) -> SigningKey
             raise folder.missing_key()
         folder.save_signing_key(folder.fresh_key())
     key = folder.kept_key()
-    go_on_with(repository, key, folder.path / "signing.key")
+    bind_key(repository, key, folder.path / "signing.key")
     if _NOTED.read(repository) != fingerprint(key):
         _NOTED.write(repository, fingerprint(key))
     return key
@@ -60,7 +60,7 @@ def has_run(repository: Repository) -> bool:
     return any(repository.notes(space) for space in (_NAMES.space, "cron"))
 
 
-def go_on_with(repository: Repository, key: SigningKey, file: Path) -> None:
+def bind_key(repository: Repository, key: SigningKey, file: Path) -> None:
     """Record a key in the data, if it is the previous key or was explicitly chosen.
 
     If several processes start concurrently with new data, the first one's key wins.

@@ -10,12 +10,12 @@ from aeorsync.errors import StartupError
 from aeorsync.server.open_data import identity_keys
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import (
+    bind_key,
     choose,
     former_names,
-    go_on_with,
     has_run,
-    load_or_create_key,
     leave_key,
+    load_or_create_key,
 )
 from tests.support.repositories import memory_repository, put
 
@@ -29,26 +29,26 @@ def keys():
 
 def test_new_data_takes_any_key_and_no_other_afterwards(node, keys):
     assert not has_run(node)
-    go_on_with(node, keys[0], FILE)
-    go_on_with(node, keys[0], FILE)
+    bind_key(node, keys[0], FILE)
+    bind_key(node, keys[0], FILE)
     assert has_run(node)
     with pytest.raises(StartupError, match=f"{FILE} has the signing key") as refused:
-        go_on_with(node, keys[1], FILE)
+        bind_key(node, keys[1], FILE)
     assert refused.value.exit_code == 5
     assert keys[0].fingerprint in refused.value.message
-    go_on_with(node, keys[0], FILE)
+    bind_key(node, keys[0], FILE)
 
 
 def test_another_key_begins_once_somebody_chose_it_and_only_that_one(node, keys):
-    go_on_with(node, keys[0], FILE)
+    bind_key(node, keys[0], FILE)
     choose(node, keys[1])
     with pytest.raises(StartupError):
-        go_on_with(node, keys[2], FILE)
-    go_on_with(node, keys[0], FILE)  # the import was cut short before it wrote the file
-    go_on_with(node, keys[1], FILE)
+        bind_key(node, keys[2], FILE)
+    bind_key(node, keys[0], FILE)  # the import was cut short before it wrote the file
+    bind_key(node, keys[1], FILE)
     assert former_names(node, keys[1]) == (keys[0].fingerprint,)
     with pytest.raises(StartupError):
-        go_on_with(node, keys[0], FILE)
+        bind_key(node, keys[0], FILE)
 
 
 def test_imported_files_have_no_key_yet(node, tmp_path):
@@ -81,10 +81,10 @@ def test_a_node_that_left_goes_on_wherever_that_was_cut_short(node, tmp_path, ke
 
 
 def test_a_node_that_left_refuses_the_identity_file_of_its_old_cluster(node, tmp_path, keys):
-    go_on_with(node, keys[0], FILE)
+    bind_key(node, keys[0], FILE)
     leave_key(DataFolder(tmp_path), node)
     with pytest.raises(StartupError, match=f"{FILE} has the signing key"):
-        go_on_with(node, keys[0], FILE)
+        bind_key(node, keys[0], FILE)
 
 
 def settings(file):
@@ -93,7 +93,7 @@ def settings(file):
 
 def test_an_identity_file_is_made_for_new_data_alone(tmp_path, keys):
     file, old = tmp_path / "identity", memory_repository()
-    go_on_with(old, keys[0], FILE)
+    bind_key(old, keys[0], FILE)
     with pytest.raises(StartupError, match="see that this is mounted") as refused:
         identity_keys(settings(file), old)
     assert refused.value.exit_code == 5

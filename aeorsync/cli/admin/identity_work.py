@@ -27,8 +27,8 @@ from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
+    bind_key,
     choose,
-    go_on_with,
     is_expected,
     is_last_key,
     stay_joined,
@@ -72,7 +72,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
         else:
             root_key = _into_identity(file, key)
         if repository is not None:
-            go_on_with(repository, key, place)
+            bind_key(repository, key, place)
             stay_joined(repository, key)
     text = f"{place} has the signing key {key.fingerprint} now"
     if old is not None:

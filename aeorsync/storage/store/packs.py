@@ -54,7 +54,14 @@ _MAX_WRITE_BYTES = 512 << 10
 For a write of several MiB, Linux looks for contiguous memory, which the host of a virtual machine
 usually has to find and clear first. Writing 1 GiB in 2 MiB calls took 0.9 to 3 s of system time,
 and 0.4 s with this limit."""
-_TRANSIENT_ERRORS = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EINTR, errno.EACCES, errno.EPERM}
+_TRANSIENT_ERRORS = {
+    errno.EMFILE,
+    errno.ENFILE,
+    errno.ENOMEM,
+    errno.EINTR,
+    errno.EACCES,
+    errno.EPERM,
+}
 """Errors on opening or reading a file that do not mean that the file is damaged."""
 
 

@@ -217,8 +217,14 @@ class Records:
             return [
                 *found,
                 *(("feed", f"row {seq} is damaged") for seq in changes),
-                *(("feed", f"the place of root {_format_id(one)} in it is damaged") for one in roots),
-                *(("database", f"when tree node {_format_id(n)} was made is damaged") for n in births),
+                *(
+                    ("feed", f"the place of root {_format_id(one)} in it is damaged")
+                    for one in roots
+                ),
+                *(
+                    ("database", f"when tree node {_format_id(n)} was made is damaged")
+                    for n in births
+                ),
             ]
         with database.transaction() as db:
             if changes:
