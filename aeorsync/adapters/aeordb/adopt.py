@@ -1,8 +1,8 @@
-"""Makes versions of the changes on an AeorDB peer, which reports states without versions.
+"""Creates versions from the changes on an AeorDB peer, which reports unversioned states.
 
 `adopt` runs in the writer thread and compares the reported state with the current entry, so it
-takes changes into account that were made here meanwhile. Adopting a state again changes nothing,
-since its version exists already.
+accounts for concurrent local changes. Adopting a state is idempotent, because its version already
+exists the second time.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,32 +34,32 @@ from aeorsync.storage.store.compression import pack
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A state that a peer reports and did not have before."""
+    """A new state that a peer reports for a path."""
 
     path: TreePath
     mark: bytes  # mark of the new state; see `adapters.aeordb.states`
     kind: Kind | None = None  # kind of the new state; None if nothing exists at the path
-    content: Content = NO_CONTENT  # content of a file; all its chunks are stored here and checked
+    content: Content = NO_CONTENT  # file content, with all chunks stored and verified
     content_type: str = ""
     target: str = ""
-    had: KnownState | None = None  # the state that the peer had before; None for nothing
+    had: KnownState | None = None  # the peer's previous state, if any
 
 
 @dataclass(frozen=True, slots=True)
 class Adopted:
     """The result of `adopt`."""
 
-    # The state that the peer has now, with the versions it has seen; None for nothing.
+    # The peer's current state, with the versions it has seen, or None if the path is absent.
     had: KnownState | None
     changed: bool = False  # whether a new version was made
     conflict: bool = False  # whether the new version is in conflict with another
 
 
 def adopt(draft: Draft, finding: Finding) -> Adopted:
-    """Make a version of a state that a peer reports, unless there is one already.
+    """Create a version for a state that a peer reports, unless the version exists.
 
     Raises:
-        AeorError: The path cannot be written; nothing was changed.
+        AeorError: The path cannot be written. Nothing was changed.
     """
     entry = draft.entry(to_key(finding.path))
     if finding.kind is None:
@@ -148,7 +148,7 @@ def _state(draft: Draft, finding: Finding, entry: Entry | None, context: Vector)
 
 
 def _make_parents(draft: Draft, path: TreePath) -> None:
-    """Make the missing folders above a path; a file in place of one stays."""
+    """Create the missing parent folders of a path. A file in a parent's position is kept."""
     for folder in reversed(ancestors(path)):
         if draft.live(folder) is None:
             now = draft.now_ms
@@ -161,7 +161,7 @@ def _is_conflict(draft: Draft, path: TreePath) -> bool:
     return entry is not None and bool(visible_versions(entry).losers)
 
 
-# Files as AeorDB cuts them
+# Files in AeorDB's chunking
 
 
 def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content:
@@ -206,7 +206,7 @@ def mark_of(repository: Repository, path: TreePath, version: Version) -> bytes:
 
 
 def _pieces(repository: Repository, content: Content) -> Iterator[bytes]:
-    """Yield the ids that a file's chunks have on an AeorDB node, which cuts every `CUT` bytes."""
+    """Yield a file's chunk IDs as on an AeorDB node, which splits every `CUT` bytes."""
     if content.size <= CUT:
         pairs = [(name, size) for _, name, size in repository.references(content)]
         if len(pairs) <= 1:

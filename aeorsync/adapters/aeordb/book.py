@@ -1,12 +1,12 @@
-"""Stores the states that AeorDB peers had when we last looked, and those we gave them since.
+"""Stores the last observed states of AeorDB peers, and the states sent to them since.
 
-They are in ``DATA/foreign.sqlite3``, apart from the store. A row is written after the change that
-it describes. So after a crash a row may be missing, and the next pull finds the same change again.
-If the whole file is lost, the peers' files are compared with ours again: equal ones stay, and
-those that differ are in conflict with ours.
+The states are in ``DATA/foreign.sqlite3``, separate from the store. A row is written after the
+change that it describes. A crash may therefore lose a row, and the next pull finds the same change
+again. If the whole file is lost, the peers' files are compared with the local files again:
+identical files are unchanged, and differing files become conflicts.
 
-WAL with ``synchronous=NORMAL``: after a power cut the file may be a little older, never damaged.
-Blocking; every method is safe from any thread.
+The database uses WAL with ``synchronous=NORMAL``: a power failure may lose recent writes but never
+corrupts the file. All methods are blocking and thread-safe.
 """
 
 import sqlite3
@@ -64,7 +64,7 @@ CREATE TABLE turns (
 
 
 def refuse_shared(store: Store) -> None:
-    """Refuse AeorDB peers of a node with a shared store: its other processes lack this file."""
+    """Reject AeorDB peers on a shared store, whose other processes lack this database."""
     if store.is_shared:
         raise DeniedError(
             "a node with --store shared cannot sync with AeorDB nodes; link these to an aeorsync"
@@ -73,11 +73,11 @@ def refuse_shared(store: Store) -> None:
 
 
 class Followed(msgspec.Struct, frozen=True, kw_only=True):
-    """How far a peer was followed."""
+    """The progress of pulling from a peer."""
 
     node: str  # id of the peer, as text
-    cursor: str | None = None  # the root in its last answer; None to list everything
-    filters: str = ""  # the link's filters then, as a text that differs for different filters
+    cursor: str | None = None  # root in the last response, or None for a full listing
+    filters: str = ""  # the connection's filters at that time, as comparable text
     listing: int = 0  # number of the last full listing
     epoch: int = 0  # epoch of our own feed then
     seq: int = 0  # last ``seq`` of our own feed then
@@ -85,22 +85,22 @@ class Followed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Given(KnownState, frozen=True, array_like=True, gc=False, kw_only=True):
-    """A state that we gave a peer."""
+    """A state that was sent to a peer."""
 
-    turn: int  # number of the answer that had it
+    turn: int  # number of the response that contained it
     at: int  # when, in milliseconds since the Unix epoch
-    is_doubtful: bool  # whether the peer may have applied only a part of that answer
+    is_doubtful: bool  # whether the peer may have applied that response only in part
 
 
 class AeordbPeerBook:
-    """The stored states of all AeorDB peers; a *link* is the id of a peer's link."""
+    """The stored states of all AeorDB peers. ``link`` is the ID of a peer connection."""
 
     def __init__(self, path: Path | None = None) -> None:
-        """Open the file, or make it; None keeps everything in memory.
+        """Open or create the database. With no path, the database is in memory.
 
         Raises:
             CorruptError: The file is damaged, or has a newer schema version.
-            UnavailableError: The disk refuses it.
+            UnavailableError: The file cannot be opened.
         """
         self._lock = threading.RLock()
         try:
@@ -122,12 +122,12 @@ class AeordbPeerBook:
     # Progress
 
     def followed(self, link: int) -> Followed | None:
-        """Return how far the peer of a link was followed, or None."""
+        """Return the pull progress of a peer connection, or None."""
         row = self._one("SELECT mark FROM peers WHERE link = ?", link)
         return None if row is None else msgspec.msgpack.decode(row[0], type=Followed)
 
     def follow(self, link: int, followed: Followed) -> None:
-        """Record how far a peer was followed."""
+        """Record the pull progress of a peer connection."""
         with self._writing() as base:
             base.execute(
                 "INSERT OR REPLACE INTO peers VALUES (?, ?)",
@@ -135,11 +135,11 @@ class AeordbPeerBook:
             )
 
     def forget(self, link: int) -> None:
-        """Delete everything about the peer of a link."""
+        """Delete all records of a peer connection."""
         self._delete(link, "peers", "had", "given", "turns")
 
     def begin_anew(self, link: int) -> None:
-        """Delete all but the numbers of answers: the peer may still hold a token with one."""
+        """Delete all records except response numbers, which the peer's token may still contain."""
         self._delete(link, "peers", "had", "given")
 
     # States that the peer had
@@ -165,10 +165,10 @@ class AeordbPeerBook:
         return [bytes(row[0]) for row in self._all(sql, link, after, listing, limit)]
 
     def see(self, link: int, seen: Mapping[bytes, KnownState | None], listing: int) -> None:
-        """Record the states that the peer has now, and forget older states that we gave it.
+        """Record the peer's current states, and delete the sent states that they supersede.
 
-        ``seen`` has None where nothing exists. ``listing`` is the number of the full listing that
-        had them, or of the last one.
+        ``seen`` has None for absent paths. ``listing`` is the number of the full listing that
+        contained the states, or of the latest full listing.
         """
         with self._writing() as base:
             for key, had in seen.items():
@@ -194,10 +194,10 @@ class AeordbPeerBook:
                 ((listing, link, key) for key in keys),
             )
 
-    # States that we gave the peer
+    # States sent to the peer
 
     def given(self, link: int, keys: Iterable[bytes]) -> dict[bytes, list[Given]]:
-        """Return the states that we gave and the peer has not reported yet, oldest first."""
+        """Return the sent states that the peer has not reported back yet, oldest first."""
         sql = (
             "SELECT kind, mark, context, turn, at, doubt FROM given"
             " WHERE link = ? AND key = ? ORDER BY turn"
@@ -210,9 +210,9 @@ class AeordbPeerBook:
         return found
 
     def give(self, link: int, states: Mapping[bytes, KnownState], now_ms: int) -> int:
-        """Record the states in the next answer to the peer, by key; return the answer's number.
+        """Record the states in the next response to the peer, and return the response number.
 
-        An answer without states has the number of the one before.
+        A response without states reuses the previous number.
         """
         with self._writing() as base:
             told, acked = self._turns(link)
@@ -232,27 +232,27 @@ class AeordbPeerBook:
             return told + 1
 
     def acked(self, link: int) -> int:
-        """Return the number of the last answer that the peer has certainly applied completely."""
+        """Return the number of the last response that the peer is known to have fully applied."""
         return self._turns(link)[1]
 
     def ack(self, link: int, turn: int) -> None:
-        """Record that the peer has applied an answer, and perhaps parts of later ones."""
+        """Record that the peer has applied a response, and possibly parts of later ones."""
         with self._writing() as base:
             told, _ = self._turns(link)
-            # After this file was lost, the peer's token is ahead. No later answer may get a number
-            # up to it, or the same token would confirm an answer that never arrived.
+            # If this file was lost, the peer's token is ahead. Later responses must get higher
+            # numbers, or that token would acknowledge a response that never arrived.
             turn = min(turn, _MAX_TURN)
             turns = (link, max(told, turn), turn)
             base.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
             base.execute("UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (link, turn))
 
     def doubt(self) -> None:
-        """Mark all given states as doubtful, after a peer did not get all chunks it asked for."""
+        """Mark all sent states as uncertain, after a peer did not get all requested chunks."""
         with self._writing() as base:
             base.execute("UPDATE given SET doubt = 1")
 
     def past(self, link: int, turn: int, after: bytes, limit: int) -> list[bytes]:
-        """Return the keys of given states without doubt, up to an answer; ascending."""
+        """Return the sorted keys of states sent up to a response, except uncertain states."""
         sql = (
             "SELECT DISTINCT key FROM given WHERE link = ? AND turn <= ? AND doubt = 0"
             " AND key > ? ORDER BY key LIMIT ?"
@@ -260,12 +260,12 @@ class AeordbPeerBook:
         return [bytes(row[0]) for row in self._all(sql, link, turn, after, limit)]
 
     def owed(self, link: int, after: bytes, limit: int) -> list[bytes]:
-        """Return the keys of all given states that the peer has not reported yet; ascending."""
+        """Return the sorted keys of all sent states that the peer has not reported back."""
         sql = "SELECT DISTINCT key FROM given WHERE link = ? AND key > ? ORDER BY key LIMIT ?"
         return [bytes(row[0]) for row in self._all(sql, link, after, limit)]
 
     def clear_pending(self, link: int, keys: Iterable[bytes]) -> None:
-        """Delete the given states at some paths, since the peer has the same as we have."""
+        """Delete the sent states of paths that are now in sync with the peer."""
         with self._writing() as base:
             base.executemany(
                 "DELETE FROM given WHERE link = ? AND key = ?", ((link, key) for key in keys)

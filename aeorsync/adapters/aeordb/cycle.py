@@ -1,20 +1,19 @@
-"""Runs one pull cycle with an AeorDB node, and makes versions of the changes of its clients.
+"""Runs one pull cycle with an AeorDB node, and creates versions for its clients' changes.
 
-    observe    request the changes since the root of its last answer       one answer, not paged
-    plan       find those that its clients made (`adapters.aeordb.states`)
-    fetch      get the missing chunks of changed files, and check each     in batches
-    prove      read each file to compute its content hash, which AeorDB does not send
-    adopt      make versions of the changes, in the writer thread          `adapters.aeordb.adopt`
-    see        store what the peer has now; after a crash, changes that were adopted before are
-               recognised by that and not adopted again
-    follow     store its root, last
+    observe    request the changes since the last response's root          one response, not paged
+    plan       find the changes that its clients made (`adapters.aeordb.states`)
+    fetch      download and verify the missing chunks of changed files     in batches
+    hash       read each file to compute its content hash, which AeorDB does not send
+    adopt      create versions for the changes, in the writer thread       `adapters.aeordb.adopt`
+    record     store the peer's current states, so that changes are not adopted again after a crash
+    advance    store the peer's root, last
 
-If the peer no longer knows the root, it answers with all its files but without deletions. This is
-detected (`_is_listing`), and a listing is requested explicitly. A path that is missing from the
-listing was deleted there, if the peer was known to have it. But if the peer has nothing left that
-it was known to have, it lost its data, and gets all of it again.
+If the peer no longer knows the root, it responds with all its files but no deletions.
+`_is_listing` detects that case, and a full listing is then requested explicitly. A path that the
+peer was known to have and that is missing from the listing was deleted on the peer. If none of the
+known paths remain, the peer has lost its data, and everything is sent to it again.
 
-Memory is bounded by the size of a batch, and by that of the answers that bring its chunks.
+Memory use is bounded by the size of a batch and of the responses that carry its chunks.
 """
 
 import re
@@ -56,9 +55,9 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_FILE_CHUNKS, MIB
 
 PART: Final = 500
-"""Most paths of one batch."""
+"""The maximum number of paths in a batch."""
 PART_BYTES: Final = 1024 * MIB
-"""Most bytes of the files of one batch, unless a single file has more."""
+"""The maximum total file size of a batch, unless a single file is larger."""
 _MAX_ROOT: Final = 4096
 _MAX_SHOWN: Final = 4096
 _SPECIAL: Final = re.compile(r"[*?\[\]{}!\\]")
@@ -82,15 +81,15 @@ class AeordbContext:
     node: str  # the peer's node id, as text; another id means another database
     now_ms: int  # milliseconds since the Unix epoch
     is_first: bool = False  # whether this is the first cycle of the connection
-    # Number of the last answer of this node that the peer had processed before this cycle.
+    # Number of this node's last response that the peer had processed before this cycle.
     acked: int = 0
-    # Paths that are left for a later cycle: the peer was sent a state just now, and it is not
-    # clear yet whether its present state is older or newer than that.
+    # Paths deferred to a later cycle. The peer was just sent a state, and its current state could
+    # be older or newer than that state.
     deferred: set[bytes] = field(default_factory=set)
 
     @property
     def filters(self) -> str:
-        """The filters of the link as text, to compare them."""
+        """The filters of the peer connection, as comparable text."""
         return repr((self.link.sync_paths, self.link.excludes))
 
 
@@ -111,32 +110,32 @@ class _File:
 
 @dataclass(slots=True)
 class AeordbBatch:
-    """The changes of one batch, sorted, and what became of them."""
+    """The classified changes of one batch, and their results."""
 
     # States that the peer has, by key; None if it has nothing there.
     seen: dict[bytes, KnownState | None] = field(default_factory=dict)
     news: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
     # The chunks of the files among these, by key.
     ids: dict[bytes, "_File"] = field(default_factory=dict)
-    problems: list[Problem] = field(default_factory=list)  # changes that cannot be taken
+    problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
     changed: int = 0  # number of versions made here
     conflicts: int = 0  # number of paths that are in conflict since
     chunks: int = 0  # number of chunks fetched
 
 
 async def run_aeordb_cycle(context: AeordbContext) -> Report:
-    """Take over every change since the last cycle."""
+    """Pull and apply all changes since the last cycle."""
     if context.link.start_time is not None:
         text = "an AeorDB node does not say when its files were written"
         raise ConflictError(f"{text}; take the start_time from this link")
     followed = await bridge.run(_followed, context)
-    # Read before the request, so that the peer's answer reflects all it has acknowledged by then.
+    # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await bridge.run(context.book.acked, context.link.id)
     answer, is_listing = await observe(context, followed)
     if is_listing:
         followed = msgspec.structs.replace(followed, listing=followed.listing + 1)
-        # The number is stored before the listing begins and never used again, since the paths seen
-        # by a listing that broke off prove nothing.
+        # The number is stored before the listing starts and is never reused, because an
+        # interrupted listing proves nothing about missing paths.
         await bridge.run(_follow, context, followed)
     told, problems = merge_changes(answer)
     report = Report(told=len(told), root=answer.root_hash, is_comparable=False)
@@ -181,7 +180,7 @@ async def _take(
 async def _take_unlisted(
     context: AeordbContext, wanted: Filter, followed: Followed, report: Report
 ) -> Report:
-    """Take the paths that the peer had, and that are missing from a listing, as deleted."""
+    """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = followed.listing
     while keys := await bridge.run(context.book.unlisted, link, listing, after, PART):
@@ -198,9 +197,10 @@ async def _take_untold(
     answer: AeordbDiff,
     report: Report,
 ) -> Report:
-    """Find paths that the peer took from this node since the last cycle and has deleted again.
+    """Apply deletions of paths that the peer received and deleted since the last cycle.
 
-    The peer does not report them as deleted, since it did not have them at the last cycle either.
+    The peer does not report these deletions, because it did not have the paths at the last cycle
+    either.
     """
     changes = answer.changes
     live = {*_live(answer), *(x.path for x in changes.files_modified)}
@@ -219,7 +219,7 @@ async def _take_untold(
 
 
 async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDiff, bool]:
-    """Request the changes; return the answer, and whether it is a listing of all the peer has."""
+    """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
     answer = _check(context, await context.remote.diff(followed.cursor, current))
     if followed.cursor is not None:
@@ -240,9 +240,9 @@ def _check(context: AeordbContext, answer: AeordbDiff) -> AeordbDiff:
 
 
 def merge_changes(answer: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]]:
-    """Merge the lists of an answer into one change for each path.
+    """Merge the lists of a response into one change per path.
 
-    A path that is listed as deleted and as present is present.
+    A path that is listed as both deleted and present counts as present.
     """
     changes = answer.changes
     found: dict[str, AeordbChange] = {}
@@ -267,12 +267,11 @@ def merge_changes(answer: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]
 async def _is_listing(
     context: AeordbContext, followed: Followed, answer: AeordbDiff, current: str
 ) -> bool:
-    """Return whether a peer answered with all its files, since it did not know the old root.
+    """Return whether a peer sent a full listing because it did not know the old root.
 
-    Such an answer has no modified and no deleted paths, and lists paths as new that the peer had
-    before. If it lists none of those, the peer may have lost them all. So in the first cycle of a
-    connection, and if the root changed but no change is listed, the peer is asked whether one path
-    that it had is still there.
+    Such a response has no modified or deleted paths, and lists known paths as new. If it lists no
+    known path, the peer may have lost them all. One known path is therefore queried in the first
+    cycle of a connection, and whenever the root changed without any listed change.
     """
     changes = answer.changes
     if answer.root_hash == followed.cursor or any(
@@ -296,13 +295,13 @@ async def _is_listing(
 
 
 def _live(answer: AeordbDiff) -> list[str]:
-    """Return the paths that an answer lists as new."""
+    """Return the paths that a response lists as new."""
     changes = answer.changes
     return [x.path for x in changes.files_added] + [x.path for x in changes.symlinks_added]
 
 
 def _has_any_of_it(context: AeordbContext, answer: AeordbDiff) -> bool:
-    """Return whether an answer lists any path as new that the peer had, or got from this node."""
+    """Return whether a response lists as new any path that the peer had or was sent."""
     paths = _live(answer)
     for at in range(0, len(paths), PART):
         keys = [_raw_key(path) for path in paths[at : at + PART]]
@@ -321,7 +320,7 @@ def _raw_key(path: str) -> bytes:
 def make_batch(
     context: AeordbContext, group: Sequence[AeordbChange], wanted: Filter
 ) -> AeordbBatch:
-    """Sort changes into known states, news and problems. Blocking; only reads."""
+    """Classify changes as known states, new changes or problems. Blocking and read-only."""
     part = AeordbBatch()
     keyed: dict[bytes, tuple[AeordbChange, TreePath]] = {}
     for told in group:
@@ -358,7 +357,7 @@ def _sort(
     had: KnownState | None,
     given: Sequence[Given],
 ) -> None:
-    """Add one change to the known states, to the news or to the deferred paths.
+    """Classify one change as a known state, a new change or a deferred path.
 
     Raises:
         AeorError: The change is invalid.
@@ -415,7 +414,7 @@ def _last_had(
 
 
 def _is_deferred(context: AeordbContext, key: bytes, given: Sequence[Given]) -> bool:
-    """Return whether the peer may not yet have taken a state that it was sent; if so, defer it."""
+    """Defer a path if the peer may not have applied a sent state yet. Return whether it was."""
     is_young = any(
         one.turn > context.acked and not one.is_doubtful and context.now_ms - one.at < DEFER_MS
         for one in given
@@ -443,11 +442,11 @@ def _ours(repository: Repository, view: View, finding: Finding, size: int) -> It
         yield KnownState(version.kind, mark, union(version.vector, (version.dot,)))
 
 
-# Fetch, prove, adopt
+# Fetch, hash, adopt
 
 
 async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
-    """Fetch the missing chunks of a batch; changes whose chunks cannot be had become problems."""
+    """Fetch the missing chunks of a batch. Changes with unavailable chunks become problems."""
     lost: dict[bytes, str] = {}
     sizes = {name: _expected(file) for file in part.ids.values() for name in file.ids}
     missing = await bridge.run(context.repository.store.touch, sizes)
@@ -469,7 +468,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
 
 
 def _prove(context: AeordbContext, part: AeordbBatch) -> None:
-    """Read each file among the news completely, and compute its content hash. Blocking."""
+    """Read each changed file in full and compute its content hash. Blocking."""
     proven: list[Finding] = []
     for finding in part.news:
         file = part.ids.get(to_key(finding.path))
@@ -486,7 +485,7 @@ def _prove(context: AeordbContext, part: AeordbBatch) -> None:
 
 
 async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
-    """Make versions of the news of a batch; durable on return."""
+    """Create versions for the new changes of a batch. Durable on return."""
     futures = [
         (finding, context.repository.commit(partial(adopt, finding=finding)))
         for finding in part.news
@@ -512,7 +511,7 @@ def _ids(part: AeordbBatch, finding: Finding) -> Sequence[bytes]:
 def _drop_misfits(
     repository: Repository, part: AeordbBatch, sizes: dict[bytes, int], missing: set[bytes]
 ) -> None:
-    """Make problems of the files for which the disk has no room."""
+    """Report files that exceed the free disk space as problems, and skip them."""
     spare = repository.store.room.spare()
 
     def why(_: Finding, file: _File) -> str | None:
@@ -551,18 +550,18 @@ def _expected(file: _File) -> int:
     return min(MAX_CHUNK, file.size // max(1, len(file.ids)) + 1)
 
 
-# See and follow
+# Record and advance
 
 
 def _followed(context: AeordbContext) -> Followed:
-    """Return how far the peer was followed; from the beginning if that is no longer valid."""
+    """Return the stored pull progress, or a fresh start if it is no longer valid."""
     book, link, repository = context.book, context.link, context.repository
     followed = book.followed(link.id)
     if followed is not None and (
         followed.node != context.node or not repository.has_given_out(followed.epoch, followed.seq)
     ):
-        # Another database answers there, or this node's was restored from an older copy and lacks
-        # changes that were taken.
+        # The peer has a different database, or this node was restored from an older copy and lacks
+        # changes that it had pulled.
         book.begin_anew(link.id)
         followed = None
     if followed is None:
@@ -581,8 +580,8 @@ def _follow(context: AeordbContext, followed: Followed) -> None:
 def _see(
     context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: Followed
 ) -> None:
-    # The position of this node's own feed is stored first. If this database is restored from an
-    # older copy, `_followed` then finds that what was seen is no longer valid.
+    # The position of this node's feed is stored first. If this node is restored from an older
+    # copy, `_load_progress` then detects that the recorded states are invalid.
     _follow(context, followed)
     context.book.see(context.link.id, seen, followed.listing)
 
@@ -606,5 +605,5 @@ def _with_problems(report: Report, problems: Sequence[Problem]) -> Report:
 
 
 def _problem(path: str, error: AeorError) -> Problem:
-    """Return the problem that says why a path was not taken."""
+    """Return the problem that explains why a path was not applied."""
     return Problem(redact(path[:_MAX_SHOWN]), error.message)

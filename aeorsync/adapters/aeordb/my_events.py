@@ -1,7 +1,7 @@
-"""`GET /events/me`: a stream without events, for clients of AeorDB that keep one open.
+"""`GET /events/me`: an empty event stream, for AeorDB clients that keep one open.
 
-In AeorDB it tells a user that another user has shared a file. There is no sharing here, so the
-stream sends only signs of life, until the caller's key ends.
+In AeorDB, the stream notifies a user that another user has shared a file. aeorsync has no such
+sharing, so the stream sends only heartbeats until the caller's key is no longer valid.
 """
 
 from collections.abc import AsyncGenerator
@@ -32,7 +32,7 @@ routes = Routes()
     parameters=(PULSES,),
 )
 async def listen(call: Call) -> Response:
-    """Stream what is addressed to the caller, as server-sent events."""
+    """Stream the caller's notifications as server-sent events."""
     reserve_stream(call)
     return EventStream(_stream(call), keepalive_interval(call))
 

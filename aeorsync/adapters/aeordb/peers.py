@@ -1,27 +1,27 @@
-"""Exchanges files with AeorDB nodes, as `cluster.links.versionless` wants it.
+"""Syncs files with AeorDB nodes, implementing `cluster.links.versionless`.
 
-*Pulling.* An AeorDB node answers no clock probe, has no event stream, and wakes no peer. So a
-session asks for its health instead, and pulls at every sync interval.
+*Pulling.* An AeorDB node supports no clock probes, event stream or wake-up calls. A session
+therefore checks its health instead, and pulls at every sync interval.
 
-*Being pulled.* An AeorDB node overwrites its own files with whatever it receives. So this node
-first pulls from it: a file that was changed there is then a version here, and cannot be lost. A
-peer from which it cannot pull gets no changes, and asks again after 30 seconds. Such a node does
-not send its id, so this node finds out which link leads to it:
+*Serving pulls.* An AeorDB node overwrites its own files with whatever it receives. This node
+therefore pulls from it first, so that a file changed there becomes a version here and cannot be
+lost. A peer that cannot be pulled from receives no changes, and retries after 30 seconds. An
+AeorDB node does not send its ID, so this node identifies it as follows:
 
-    the request has                                       then it is
-    ---------------                                       ----------
-    a token that this node gave out                       the peer that got the token
-    a root that a peer has, too, when this node pulls     that peer
-    neither, and comes from the address of a peer that    unknown; it gets no changes for now
+    the request has                                       the sender is
+    ---------------                                       -------------
+    a token that this node issued                         the peer that received the token
+    a root that a peer also has when this node pulls      that peer
+    neither, and comes from the address of a peer that    unknown, and gets no changes for now
     may be an AeorDB node
-    neither, and comes from another address               a stranger; it gets everything that the
-                                                          filters of all links that may lead to it
-                                                          let pass
+    neither, and comes from another address               not a peer, and gets everything allowed
+                                                          by the filters of all peer connections
+                                                          that may lead to it
 
-The answer has what the peer lacks, not what came from it: the paths that changed here since the
-last request, and those that it got before but did not take, if they differ from what it is known
-to have (`adapters.aeordb.book`). They are recorded before they are sent, so when the peer has them
-later, they do not count as changes of its own.
+The response contains what the peer lacks, not what came from the peer. It has the paths that
+changed here since the last request, and paths that were sent earlier but not applied, if they
+differ from the peer's known state (`adapters.aeordb.book`). States are recorded before they are
+sent, so they do not count as the peer's own changes when it reports them later.
 """
 
 import asyncio
@@ -72,11 +72,11 @@ from aeorsync.storage.store.base import Head
 from aeorsync.wire.sync import Changes, DiffReply
 
 _OWED = 1_000
-"""Paths, at most, that a page sends again because the peer did not take them."""
+"""The maximum number of unapplied paths that a page sends again."""
 LOOK_S: Final = 10.0
-"""Longest time a peer waits for its answer while this node pulls from it."""
+"""The maximum time that a peer waits for its response while this node pulls from it."""
 LOOK_AGAIN_S: Final = 2.0
-"""Seconds after an answer with changes until this node checks whether the peer took them."""
+"""Seconds after sending changes until this node checks whether the peer applied them."""
 _log = get_logger(__name__)
 
 
@@ -87,13 +87,13 @@ class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
     def __init__(self, link: Link, peer: AeordbPeer, book: AeordbPeerBook) -> None:
-        """Begin with a peer that has answered `greet`; ``book`` has what is stored about it."""
+        """Start a session with a peer identified by `greet`. ``book`` holds its stored states."""
         self._link = link
         self._peer = peer
         self._book = book
 
     async def unsettled(self) -> str | None:
-        """Ask for the peer's health; return why data may not flow, or None if it may."""
+        """Check the peer's health. Return the reason why syncing is blocked, or None."""
         reason = await self._peer.unsettled(self._link.context.wall)
         link = self._link
         link.status.clock = self._peer.clock
@@ -133,11 +133,11 @@ class AeordbSession:
         return report
 
 
-# Being pulled
+# Serving pulls
 
 
 class AeordbPeers:
-    """The AeorDB nodes that one node has links to, or that pull from it."""
+    """The AeorDB nodes that this node connects to, or that pull from it."""
 
     def __init__(
         self, repository: Repository, book: AeordbPeerBook, secret: bytes, wall: WallClock
@@ -171,13 +171,13 @@ class AeordbPeers:
         await bridge.run(self._book.doubt)
 
     async def forget(self, link: int) -> None:
-        """Remove all that is stored for a link."""
+        """Delete all stored data of a peer connection."""
         await bridge.run(self._book.forget, link)
 
     async def tell(
         self, links: Mapping[int, Link], rights: WriteRights, request: StatesRequest
     ) -> DiffReply | StatesRequest:
-        """Return one page of changes; empty while the peer's files could not be looked at."""
+        """Return one page of changes. The page is empty until a pull from the peer succeeds."""
         refuse_shared(self._repository.store)
         since = request.since
         pullers = AeordbPullers(links, rights, self._book, LinkStore(self._repository))
@@ -202,7 +202,7 @@ class AeordbPeers:
         repository, book, mark = self._repository, self._book, reader_filter.given.mark
         token = None if since is None else parse_token(since)
         if token is not None and token.given not in {"", mark}:
-            # The link's filters changed, so it may get paths that it never got before.
+            # The connection's filters changed, so the peer may need paths that it never received.
             since = None
         with repository.view() as view:
             head = view.head
@@ -211,7 +211,7 @@ class AeordbPeers:
                 repository, self._secret, exact=False, bounds_chunks=True, target=absolute_target
             )
             filler = _PageFiller(repository, book, link, page)
-            # Changes that it did not take come first: they are few, and have waited.
+            # Unapplied changes come first, because they are few and already overdue.
             for key in book.owed(link, b"", _OWED):
                 step = Step(cursor, key, found=view.entry(key))
                 if not page.has_room_for(step):
@@ -242,7 +242,7 @@ def _cursor(repository: Repository, head: Head, since: str | None) -> Cursor:
 
 
 class _PageFiller:
-    """Adds paths to a page if one peer has something else there."""
+    """Adds paths to a page if the peer's state differs from the local state."""
 
     def __init__(
         self, repository: Repository, book: AeordbPeerBook, link: int, page: DiffPage
@@ -268,12 +268,12 @@ class _PageFiller:
         self._page.add_for(key, entry, 0 if had is None else had.kind)
 
     def note(self, now_ms: int) -> int:
-        """Record what the page sends to the peer; returns the number of this answer."""
+        """Record the states that the page sends, and return the response number."""
         self._book.clear_pending(self._link, self._in_sync)
         return self._book.give(self._link, self._sent, now_ms)
 
     def _state(self, key: bytes, entry: Entry | None, had: KnownState | None) -> KnownState | None:
-        """Return our state of a path, as an AeorDB node would have it; None if it has that."""
+        """Return a path's local state in AeorDB's form, or None if the peer already has it."""
         sight = None if entry is None else visible_versions(entry)
         if entry is None or sight is None or not sight.is_live:
             return KnownState(0, GONE, () if entry is None else entry.context)
@@ -287,19 +287,19 @@ class _PageFiller:
         return KnownState(version.kind, mark_of(self._repository, from_key(key), version), context)
 
 
-# Who pulls
+# Identifying the sender of a request
 
 
 @dataclass(frozen=True, slots=True)
 class AeordbPuller:
     """The AeorDB node that sent a request."""
 
-    link: Link | None  # the link to it; None for a stranger
+    link: Link | None  # the peer connection, or None if it is not a peer
     is_ready: bool  # whether it may get changes now
     given: PeerScope  # the paths of which it may get changes
 
     def look_again(self) -> None:
-        """Pull from the node in `LOOK_AGAIN_S`, to see whether it took the changes it was sent."""
+        """Schedule a pull in `FOLLOW_UP_PULL_S`, to check that the node applied the changes."""
         if self.link is not None:
             asyncio.get_running_loop().call_later(LOOK_AGAIN_S, self.link.wake)
 
@@ -319,8 +319,8 @@ class AeordbPullers:
         token = None if since is None else parse_token(since)
         known = None if token is None else self.links.get(token.link)
         if token is not None and known is not None:
-            # The node saves a token once it has processed the answer that carried it, so it has
-            # all changes of that answer.
+            # The node saves a token only after processing the response that carried it, so it has
+            # all changes of that response.
             await bridge.run(self.book.ack, token.link, token.turn)
             return await self._puller(known)
         connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
@@ -328,7 +328,7 @@ class AeordbPullers:
         for link, is_seen in zip(connected, are_seen, strict=True):
             peer = link.versionless
             if is_seen and isinstance(peer, AeordbPeer) and peer.root == request.root:
-                # A known peer without a token begins anew: it may have lost its data.
+                # A known peer without a token is starting over, and may have lost its data.
                 peer.is_first = True
                 await bridge.run(self.book.ack, link.record.id, 0)
                 return await self._puller(link)
@@ -352,7 +352,7 @@ async def _look(link: Link) -> bool:
     if not link.record.pushes:
         return False
     if not link.record.pulls:
-        return link.is_active  # the link is set to push only, so its files are not wanted here
+        return link.is_active  # a push-only connection needs no pull first
     if link.versionless is None or not link.is_active:
         return False
     try:
@@ -366,9 +366,9 @@ async def _look(link: Link) -> bool:
 def _may_be(
     records: Sequence[LinkRecord], book: AeordbPeerBook, links_book: LinkStore
 ) -> list[LinkRecord]:
-    """Return the links whose peer may be an AeorDB node. Blocking.
+    """Return the peer connections whose peer may be an AeorDB node. Blocking.
 
-    A peer with a recorded cursor has spoken aeorsync's protocol, and so is none.
+    A peer with a recorded cursor has used aeorsync's protocol, so it is not an AeorDB node.
     """
     return [
         record
@@ -378,7 +378,7 @@ def _may_be(
 
 
 def _lives_at(host: str, records: Sequence[LinkRecord]) -> bool:
-    """Return whether the host name of any link resolves to an IP address. Blocking."""
+    """Return whether any peer's host name resolves to the given IP address. Blocking."""
     for record in records:
         name = urlsplit(record.address).hostname or ""
         try:

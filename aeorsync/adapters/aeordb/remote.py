@@ -1,13 +1,14 @@
-"""Identifies an AeorDB node, checks its health and clock, and offers its requests as typed calls.
+"""A typed client for an AeorDB node, with identification and health and clock checks.
 
-A peer is an AeorDB node if it does not know clock probes (404) but reports its health. Data may
-flow while it is healthy and the ``Date`` of its answers is no more than 30 s off. Its changes
-carry no times, so this rough comparison of the clocks is enough. Its answers to a pull do not have
-its node id, so that is requested once a connection. Another id at the same address means another
-database, about which nothing is known.
+A peer is an AeorDB node if it rejects clock probes (404) but reports its health. Syncing is
+allowed while the peer is healthy and the ``Date`` of its responses is within 30 s. Its changes
+carry no timestamps, so this rough clock comparison is sufficient. Its pull responses omit the node
+ID, so the ID is requested once per connection. A different ID at the same address means a
+different, unknown database.
 
-It knows no frames or pages. It sends all changes in one JSON answer, so `MAX_LISTING` limits how
-large such a node may be. It sends chunks as base64, in batches that fit into memory.
+AeorDB supports neither frames nor pagination. It sends all changes in one JSON response, so
+`MAX_LISTING` limits the size of such a node. It sends chunks as base64, in batches that fit in
+memory.
 """
 
 from collections.abc import Sequence
@@ -35,7 +36,7 @@ T = TypeVar("T")
 
 PROBE_S: Final = 10.0
 DIFF_S: Final = 900.0
-"""Longest time for a list of changes: an AeorDB node walks both of its trees before it answers."""
+"""The timeout of a diff request. An AeorDB node walks both trees before it responds."""
 CHUNKS_S: Final = 600.0
 MAX_LISTING: Final = 512 * MIB
 """Bytes of JSON in one list of changes."""
@@ -46,7 +47,7 @@ _Size = Annotated[int, msgspec.Meta(ge=0, le=(1 << 62) - 1)]
 
 
 class AeordbHealth(msgspec.Struct, frozen=True):
-    """Answer to ``GET /system/health``."""
+    """The response to ``GET /system/health``."""
 
     status: str
     version: str = ""
@@ -75,7 +76,7 @@ class AeordbPath(msgspec.Struct, frozen=True, gc=False):
 
 
 class AeordbChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """The changes in an answer; a missing array is empty."""
+    """The changes in a response. A missing array counts as empty."""
 
     files_added: list[AeordbFile] = []
     files_modified: list[AeordbFile] = []
@@ -86,7 +87,7 @@ class AeordbChanges(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AeordbDiff(msgspec.Struct, frozen=True):
-    """Answer to ``POST /sync/diff``."""
+    """The response to ``POST /sync/diff``."""
 
     root_hash: str
     changes: AeordbChanges = AeordbChanges()
@@ -116,8 +117,8 @@ class Look:
     """Health and clock of a node."""
 
     health: AeordbHealth
-    # The ``Date`` of its answer, in milliseconds since the Unix epoch, to the second; None if it
-    # sent none.
+    # The response's ``Date`` in milliseconds since the Unix epoch, with a resolution of one
+    # second. None if the header is missing.
     date_ms: int | None
 
 
@@ -130,16 +131,16 @@ class AeordbRemote:
         self.address = connection.address
 
     async def look(self) -> Look:
-        """Ask for the node's health, and take the date of the answer."""
+        """Request the node's health, and read the date of the response."""
         body, date = await self._connection.look("/system/health", deadline_s=PROBE_S)
         return Look(self._parse(body, AeordbHealth), None if date is None else _millis(date))
 
     async def diff(
         self, since: str | None, current: str, paths: Sequence[str] | None = None
     ) -> AeordbDiff:
-        """Request the changes since the root of an earlier answer; all files without ``since``.
+        """Request the changes since an earlier response's root, or all files without ``since``.
 
-        ``current`` is this node's own root, which the protocol requires; ``paths`` are globs.
+        ``current`` is this node's own root, which the protocol requires. ``paths`` are globs.
         """
         body = msgspec.json.encode(_DiffRequest(current, since, paths))
         answer = await self._read("/sync/diff", body, MAX_LISTING, DIFF_S)
@@ -185,7 +186,7 @@ class AeordbPeer:
     clock: ClockEstimate = field(default_factory=ClockEstimate)  # estimated offset of its clock
 
     async def unsettled(self, wall: WallClock) -> str | None:
-        """Check health and clock of the node; return why data may not flow, or None if it may."""
+        """Check the node's health and clock. Return the reason why syncing is blocked, or None."""
         began, sent = wall.monotonic(), wall.now_ms()
         look = await self.remote.look()
         trip = (wall.monotonic() - began) * 1e3
@@ -193,7 +194,7 @@ class AeordbPeer:
             return f"it says that it is {look.health.status!r:.50}"
         if look.date_ms is None:
             return None
-        # The answer was made about halfway through the round trip, at some moment of that second.
+        # The response was generated about halfway through the round trip, within that second.
         offset = look.date_ms + _DATE_MS / 2 - (sent + trip / 2)
         self.clock = ClockEstimate(offset, trip, 0.0, self.clock.samples + 1)
         if abs(offset) <= MAX_AHEAD_MS + _DATE_MS:
@@ -203,7 +204,7 @@ class AeordbPeer:
 
 
 async def greet(remote: PeerClient) -> AeordbPeer:
-    """Identify the AeorDB node at the address of a peer that knows no clock probe."""
+    """Identify the AeorDB node behind a peer that does not support clock probes."""
     calls = AeordbRemote(remote.connection)
     try:
         await calls.look()

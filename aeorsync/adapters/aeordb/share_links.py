@@ -1,11 +1,12 @@
-"""`/files/share-link`: AeorDB's requests for links, answered with public links.
+"""`/files/share-link`: AeorDB's share link API, implemented with public links.
 
     POST    /files/share-link              {paths, permissions, expires_in_days, base_url}
-    GET     /files/share-links?path=/a     those that the caller's keys have made
-    DELETE  /files/share-links/{key_id}    ends one
+    GET     /files/share-links?path=/a     lists the links created by the caller's keys
+    DELETE  /files/share-links/{key_id}    revokes a link
 
-A public link shows one path, and people may look or hand in files, not both. What AeorDB could do
-beyond that is refused. A file may lie at the path of the last request: then that is deleted.
+A public link covers one path and allows either viewing or uploading, not both. Requests for
+AeorDB's other capabilities are rejected. If a DELETE request names no link, it deletes the file at
+that path instead.
 """
 
 from dataclasses import replace
@@ -53,13 +54,13 @@ routes = Routes()
 
 
 class ShareLinkRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A link as AeorDB's programs ask for it.
+    """A request for a share link, in AeorDB's format.
 
     Attributes:
-        paths: One path.
-        permissions: Eight flags: ``-r--l---`` to look, ``c-------`` to hand in.
-        expires_in_days: 30 if not given.
-        base_url: Where the link is to lead; only its host counts.
+        paths: Exactly one path.
+        permissions: Eight flags: ``-r--l---`` to view, ``c-------`` to upload.
+        expires_in_days: Days until the link expires. The default is 30.
+        base_url: The base URL of the link. Only its scheme and host are used.
     """
 
     paths: list[str]
@@ -69,15 +70,15 @@ class ShareLinkRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
 
 class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
-    """A link as AeorDB's programs know it.
+    """A share link, in AeorDB's format.
 
     Attributes:
-        url: Its address.
-        token: What is secret in the address; no bearer.
-        key_id: Names it.
+        url: The URL of the link.
+        token: The secret part of the URL. It is not a bearer token.
+        key_id: The ID of the link.
         permissions: Eight flags.
-        expires_at: When it ends, in ms since the Unix epoch.
-        paths: What it shows.
+        expires_at: The expiry time, in ms since the Unix epoch.
+        paths: The shared path.
     """
 
     url: str
@@ -96,7 +97,7 @@ class ShareLinks(msgspec.Struct, frozen=True):
 
 
 class ShareLinkRevoked(msgspec.Struct, frozen=True):
-    """A link that has ended."""
+    """A revoked link."""
 
     revoked: bool
     key_id: UUID
@@ -112,7 +113,7 @@ class ShareLinkRevoked(msgspec.Struct, frozen=True):
     parameters=(ID,),
 )
 async def make(call: Call) -> Json[ShareLink]:
-    """Make a public link, as programs for AeorDB ask for it."""
+    """Create a public link, using AeorDB's request format."""
     asked = await call.body(ShareLinkRequest)
     if len(asked.paths) != 1:
         raise BadRequestError("a public link shows one path; share the folder that has them all")
@@ -138,7 +139,7 @@ async def make(call: Call) -> Json[ShareLink]:
     errors=(NotFoundError,),
 )
 async def list_links(call: Call) -> Json[ShareLinks]:
-    """List the public links to a path, as programs for AeorDB ask for them."""
+    """List the public links to a path, in AeorDB's format."""
     path = paths.parse(Query.of(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
     told = (record for record in found if not is_hidden(record, call.caller.access))
@@ -155,7 +156,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     sees=Revisions.FORKS,
 )
 async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
-    """End a public link, as programs for AeorDB ask for it; or delete the file of that path."""
+    """Revoke a public link. If no link has this ID, delete the file at this path."""
     name = call.request.scope["path_params"]["key_id"]
     links = await bridge.run(_links_to, call.node, call.caller, None)
     found = [record for record in links if str(record.key_id) == name.lower()]
@@ -170,7 +171,7 @@ async def end(call: Call) -> Json[ShareLinkRevoked] | Json[DeletedReply]:
 
 
 def _links_to(node: Node, caller: Caller, path: TreePath | None) -> list[KeyRecord]:
-    """Return the links of a caller that have not ended, to one path or all. Blocking."""
+    """Return a caller's active links, to one path or to all paths. Blocking."""
     now = node.wall.now_ms()
     return [
         record

@@ -31,7 +31,7 @@ from aeorsync.core.replication.cursors import Cursor, format_hex, parse_hex
 from aeorsync.core.versions import Entry, Vector
 
 CUT: Final = 262_144
-"""Where AeorDB cuts files, in bytes."""
+"""AeorDB's chunk size, in bytes."""
 GONE: Final = b""
 """The mark of a path at which nothing exists."""
 
@@ -49,7 +49,7 @@ _MARK_DIGITS: Final = 16
 
 
 class KnownState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A state that an AeorDB peer had at a path, or that we gave it."""
+    """A state that an AeorDB peer had at a path, or that was sent to it."""
 
     kind: int  # `core.versions.Kind`; 0 for nothing
     mark: bytes  # see the top of this module
@@ -57,12 +57,12 @@ class KnownState(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Token(NamedTuple):
-    """What an AeorDB node got in place of a root, and sends back with its next request."""
+    """The token that an AeorDB node receives as a root and returns in its next request."""
 
-    link: int  # id of our link to the node
-    turn: int  # number of the answer that contained the token
+    link: int  # ID of the peer connection
+    turn: int  # number of the response that contained the token
     since: str  # its cursor in our feed, as `cursors.format_hex` prints it
-    # 16 hex digits that name the filter for what it is given; empty for everything.
+    # 16 hex digits that identify the peer's filter, or empty if there is no filter.
     given: str = ""
 
 
@@ -100,10 +100,10 @@ def is_private(path: str) -> bool:
 
 
 def recognise(mark: bytes, had: KnownState | None, known: Iterable[KnownState]) -> Vector | None:
-    """Return what a peer has seen with a state that it reports; None if it was made there.
+    """Return the context of a reported state, or None if the state originated on the peer.
 
-    ``had`` is its state when we last looked; ``known`` are the versions here, and the states that
-    we gave it since.
+    ``had`` is the peer's last observed state. ``known`` holds the local versions and the states
+    sent to the peer since.
     """
     if (GONE if had is None else had.mark) == mark:
         return () if had is None else had.context
@@ -136,7 +136,7 @@ def union(*vectors: Vector) -> Vector:
 
 
 def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
-    """Join pieces of a file and cut them where AeorDB does."""
+    """Split a stream of file data at AeorDB's chunk boundaries."""
     waiting = bytearray()
     for piece in data:
         waiting += piece
@@ -151,13 +151,13 @@ def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
 
 
 def print_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
-    """Return the hex token for the peer of a link, with answer number ``turn``, at ``cursor``."""
+    """Encode a peer connection ID, response number and cursor as a hex token."""
     tag = _MARKED_TAG if given else _TAG
     return (tag + _FIXED.pack(link, turn)).hex() + given + format_hex(cursor)
 
 
 def parse_token(text: str) -> Token | None:
-    """Return the token that `print_token` printed; None for any other text."""
+    """Decode a token from `format_token`, or return None for any other text."""
     head = 2 * len(_TAG)
     rest, given = text[head + 2 * _FIXED.size :], ""
     if text.startswith(_MARKED_TAG.hex()):

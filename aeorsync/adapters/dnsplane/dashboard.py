@@ -1,6 +1,6 @@
-"""``GET /stats/dashboard/data``: the cluster as dashboards of dnsplane read it.
+"""``GET /stats/dashboard/data``: cluster status in the format of dnsplane dashboards.
 
-It only shows. What has no meaning here is empty or left out.
+The route is read-only. Fields that do not apply to aeorsync are empty or omitted.
 """
 
 from datetime import UTC, datetime
@@ -19,18 +19,18 @@ routes = Routes()
 
 
 class PeerShown(msgspec.Struct, frozen=True, kw_only=True):
-    """A link. Times are texts such as ``2026-12-20T11:00:00Z``.
+    """A peer connection. Times are strings such as ``2026-12-20T11:00:00Z``.
 
     Attributes:
-        address: Base URL.
-        last_outbound_ok: When a cycle last succeeded.
-        last_outbound_error: Why the last one did not; empty when it did.
-        last_inbound_ok: When this node last took all that the peer pushed.
-        last_pull_ok: When this node last had everything of the peer's.
-        last_probe_ok: When it last gave a sign of life.
-        last_probe_rtt_ms: Shortest way there and back.
-        last_probe_error: Why the link is not active; empty when it is.
-        reachable: Whether it gives signs of life.
+        address: The peer's base URL.
+        last_outbound_ok: The time of the last successful cycle.
+        last_outbound_error: The error of the last cycle, or empty if it succeeded.
+        last_inbound_ok: The last time this node accepted everything that the peer pushed.
+        last_pull_ok: The last time this node had all of the peer's changes.
+        last_probe_ok: The time of the peer's last heartbeat.
+        last_probe_rtt_ms: The minimum round-trip time.
+        last_probe_error: The reason why the connection is inactive, or empty if it is active.
+        reachable: Whether heartbeats are arriving from the peer.
     """
 
     address: str
@@ -45,25 +45,26 @@ class PeerShown(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterShown(msgspec.Struct, frozen=True, kw_only=True):
-    """This node in its cluster.
+    """The cluster status of this node.
 
     Attributes:
         enabled: Always true.
-        node_id: This node.
-        advertise_addr: Base URL at which others reach it; empty when it does not know.
-        replica_only: Whether it only takes files, by its role or since all links pull.
-        cluster_admin: Always false: nobody changes other nodes from here.
-        local_seq: Number of the last change in its feed.
-        sync_policy: What holds for ``/``: ``causal`` (edits at the same time are both kept),
-            ``global_lww`` (the newer one is enough) or ``primary_writer`` (some nodes write).
-        allowed_writer_node_ids: Those that may write; empty for all.
-        cluster_discovery_srv: Name of the SRV records that name nodes; empty for none.
-        discovery_last_refresh: When they were last read.
-        discovery_last_error: Why the last look at them failed; empty when it did not.
-        static_peer_count: How many links lead to addresses that no SRV record names.
-        srv_peer_count: How many addresses the SRV records name.
-        effective_peer_count: How many of the links are not paused.
-        peers: The links, oldest first.
+        node_id: The ID of this node.
+        advertise_addr: The base URL at which other nodes reach this node, or empty if unknown.
+        replica_only: Whether this node only receives files, by role or because all peers are
+            pull-only.
+        cluster_admin: Always false: this node does not administer other nodes.
+        local_seq: The sequence number of the last change in this node's feed.
+        sync_policy: The policy for ``/``: ``causal`` (concurrent edits are both kept),
+            ``global_lww`` (the newer edit wins) or ``primary_writer`` (only some nodes write).
+        allowed_writer_node_ids: The nodes that may write, or empty for all nodes.
+        cluster_discovery_srv: The name of the SRV records used for discovery, or empty.
+        discovery_last_refresh: The time at which the SRV records were last read.
+        discovery_last_error: The error of the last SRV lookup, or empty if it succeeded.
+        static_peer_count: The number of peer connections to addresses not in the SRV records.
+        srv_peer_count: The number of addresses in the SRV records.
+        effective_peer_count: The number of peer connections that are not paused.
+        peers: The peer connections, oldest first.
     """
 
     enabled: bool = True
@@ -84,14 +85,14 @@ class ClusterShown(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DashboardData(msgspec.Struct, frozen=True):
-    """What a dashboard shows."""
+    """The data for a dashboard."""
 
     cluster: ClusterShown
 
 
 @routes.add("GET", "/stats/dashboard/data")
 async def show(call: Call) -> Json[DashboardData]:
-    """This node and its links, for dashboards."""
+    """Return the status of this node and its peer connections, for dashboards."""
     node, peers = call.node, await peer_states(call.node)
     role = await bridge.run(lambda: node.member.roles.own)
     policy = await bridge.run(node.repository.policies.at, ROOT)

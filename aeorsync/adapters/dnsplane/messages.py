@@ -25,7 +25,7 @@ from aeorsync.wire.limits import MIB
 
 MAX_FRAME: Final = 64 * MIB
 MAX_VALUES: Final = 1_000_000
-"""Values in a message, at most: each takes memory of its own besides its text."""
+"""The maximum number of values in a message. Each value uses memory beyond its text."""
 HEAD_SIZE: Final = 4
 _HEAD: Final = struct.Struct(">I")
 _Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
@@ -33,7 +33,7 @@ _Seconds: TypeAlias = Annotated[int, msgspec.Meta(le=((1 << 63) - 1) // 10**9)]
 
 
 class _Message(msgspec.Struct, frozen=True, tag_field="type"):
-    """What all messages have: a type."""
+    """The base class of messages, which are tagged by type."""
 
 
 class Auth(_Message, frozen=True, tag="auth"):
@@ -43,31 +43,31 @@ class Auth(_Message, frozen=True, tag="auth"):
 
 
 class AuthOk(_Message, frozen=True, tag="auth_ok"):
-    """The token is right."""
+    """The token was accepted."""
 
 
 class AuthFail(_Message, frozen=True, tag="auth_fail"):
-    """It is not."""
+    """The token was rejected."""
 
     message: str = "unauthorized"
 
 
 class Problem(_Message, frozen=True, tag="error"):
-    """What was wrong with a message of the client."""
+    """An error in a client's message."""
 
     message: str
 
 
 class Ping(_Message, frozen=True, tag="ping"):
-    """Asks whether anybody is there."""
+    """A liveness check."""
 
 
 class Pong(_Message, frozen=True, tag="pong"):
-    """Somebody is."""
+    """The response to `Ping`."""
 
 
 class Pull(_Message, frozen=True, tag="pull"):
-    """Asks for all records."""
+    """A request for all records."""
 
 
 class Snapshot(_Message, frozen=True, tag="records_full"):
@@ -87,7 +87,7 @@ class Snapshot(_Message, frozen=True, tag="records_full"):
 
 
 class AdminChange(_Message, frozen=True, tag="admin_config_apply"):
-    """Settings to change; None stays as it is. The tokens are secrets."""
+    """A request to change settings. None leaves a setting unchanged. The tokens are secrets."""
 
     admin_token: str = ""
     cluster_auth_token: str | None = None
@@ -109,7 +109,7 @@ class AdminFail(_Message, frozen=True, tag="admin_config_fail"):
 
 
 Asked: TypeAlias = Auth | Ping | Pull | Snapshot | AdminChange
-"""What a client may send."""
+"""The messages that a client may send."""
 Answer: TypeAlias = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
 
 

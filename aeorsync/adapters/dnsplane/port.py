@@ -1,8 +1,9 @@
-"""Runs the cluster port: takes connections, and does what their messages ask for.
+"""Serves the cluster port: accepts connections and handles their messages.
 
-`adapters.dnsplane.messages` lists the messages. By one of them an administrator changes settings
-of this node. Everything is checked before anything changes. What changes is in force at once, and
-after a restart, until somebody gives this node another value for the same setting.
+`adapters.dnsplane.messages` lists the messages. One message lets an administrator change this
+node's settings. The whole message is validated before anything changes. A change takes effect
+immediately and persists across restarts, until the node is started with a different value for that
+setting.
 """
 
 import asyncio
@@ -34,24 +35,24 @@ from aeorsync.wire.limits import MAX_LOGIN_JSON
 MAX_CONNECTIONS: Final = 100
 _CLOSE_S: Final = 5.0
 AUTH_S: Final = 60.0
-"""Time for the first message."""
+"""The timeout for the first message."""
 MESSAGE_S: Final = 120.0
-"""Time for each later message, and for taking an answer."""
+"""The timeout for each later message, and for sending a response."""
 REFUSAL_S: Final = 1.0
-"""Pause before a wrong token is refused, so that guessing takes long."""
+"""The delay before a wrong token is rejected, to slow down guessing."""
 _OWNER: Final = b"cluster port"
 MAX_PEERS: Final = 32
 MAX_TOKEN: Final = 1_000
 MAX_INTERVAL_S: Final = 3600
 _CHANGES: Final = Note("cluster port", "settings", packed(dict[str, tuple[Any, Any]]))
-"""The other value of each setting, and the one that it replaces."""
+"""The override of each setting, and the startup value that it replaces."""
 _log = get_logger(__name__)
 
 Handler = Callable[[wire.Asked], Awaitable[wire.Answer | None]]
 
 
 class ClusterPort:
-    """What the clients of the port share. Belongs to one event loop."""
+    """The state shared by all clients of the port. Use it from a single event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
         """``given`` is what the node was started with; ``settings`` have the changes since."""
@@ -64,7 +65,7 @@ class ClusterPort:
 
     @asynccontextmanager
     async def serving(self, listeners: Sequence[socket.socket]) -> AsyncIterator[None]:
-        """Take connections at some sockets, until the end of the block."""
+        """Accept connections on the given sockets until the block exits."""
         if listeners and not self._admin.token:
             _log.warning("the cluster port lets nobody in: AEORSYNC_CLUSTER_TOKEN is not set")
         servers = [
@@ -108,7 +109,10 @@ class ClusterPort:
         return None
 
     def _take(self, snapshot: wire.Snapshot) -> None:
-        """Take the records of another node; errors are logged, since nothing answers them."""
+        """Import another node's records.
+
+        Errors are logged, because the message has no response.
+        """
         sender = snapshot.node_id
         try:
             if not self._senders.is_news(snapshot):
@@ -125,7 +129,7 @@ class ClusterPort:
 
 
 async def _close(writer: StreamWriter) -> None:
-    """Close a connection, once the client has read its last answer."""
+    """Close a connection after the client has read the last response."""
     writer.close()
     with suppress(OSError, TimeoutError):
         async with asyncio.timeout(_CLOSE_S):
@@ -143,23 +147,23 @@ class Session:
     budget: Budget
 
     async def run(self, secret: Callable[[], str], handle: Handler) -> None:
-        """Answer the client until it leaves, is silent for too long, or sends what is no message.
+        """Serve the client until it disconnects, times out or sends an invalid message.
 
-        ``secret`` returns the token that opens the port.
+        ``secret`` returns the token that clients must present.
         """
         try:
             if await self._is_let_in(secret):
                 while True:
                     await self._serve_one(handle)
         except (asyncio.IncompleteReadError, TimeoutError, OSError):
-            return  # it has left, or is silent
+            return  # the client disconnected or timed out
         except AeorError as error:
             _log.warning("client of the cluster port cut off", caller=self.caller, reason=error)
             with suppress(OSError, TimeoutError):
                 await self._send(wire.encode(wire.Problem(error.message)))
 
     async def _is_let_in(self, secret: Callable[[], str]) -> bool:
-        """Read the first message, and return whether it opens the port."""
+        """Read the first message, and return whether it authenticates the client."""
         try:
             async with asyncio.timeout(AUTH_S):
                 head = await self.reader.readexactly(wire.HEAD_SIZE)
@@ -183,7 +187,7 @@ class Session:
                 length = wire.parse_length(await self.reader.readexactly(wire.HEAD_SIZE))
                 share.take(2 * length)  # the text, and the records in it
                 body = await self.reader.readexactly(length)
-            # In a thread, since large ones would keep everybody else waiting.
+            # Parse in a thread, because a large message would block the event loop.
             message = await bridge.run(wire.parse_message, body)
             answer = None if message is None else await handle(message)
             if answer is not None:
@@ -198,7 +202,7 @@ class Session:
 
 
 def is_right(token: str, secret: str) -> bool:
-    """Whether a client knows a secret; an empty one is known to nobody."""
+    """Whether a token matches a secret. An empty secret never matches."""
     return bool(secret) and hmac.compare_digest(token.encode(), secret.encode())
 
 
@@ -206,17 +210,17 @@ def is_right(token: str, secret: str) -> bool:
 
 
 class Admin:
-    """The settings of a node that can be changed from afar. Belongs to one event loop."""
+    """The remotely changeable settings of a node. Use it from a single event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
         """Begin with ``settings``; ``given`` is what the node was started with."""
-        self.token = settings.cluster_token  # opens the port
+        self.token = settings.cluster_token  # authenticates clients of the port
         self._node = node
         self._given = given
         self._turn = asyncio.Lock()
 
     async def apply(self, change: AdminChange) -> AdminOk | AdminFail:
-        """Change what a message names, or nothing."""
+        """Apply the settings in a message, or reject the message."""
         if not self._given.admin_token:
             return AdminFail("remote admin disabled (empty cluster_admin_token)")
         if not is_right(change.admin_token, self._given.admin_token):
@@ -241,9 +245,10 @@ class Admin:
         return AdminOk()
 
     async def _members_at(self, addresses: list[str]) -> list[str]:
-        """Return the URLs of those nodes of this cluster that are known to answer at addresses.
+        """Return the URLs of the cluster members that are known to be at the given addresses.
 
-        What else dnsplane lists are its own nodes. These speak no HTTP, so nobody calls them.
+        The other addresses in dnsplane's list are dnsplane nodes. They do not speak HTTP, so they
+        are never contacted.
         """
         if not addresses:
             return []
@@ -259,7 +264,7 @@ class Admin:
 
 
 def _role(change: AdminChange) -> dict[str, bool | None]:
-    """Return the new role of this node: what a message says of it, by the names of `Said`."""
+    """Return the role fields that a message sets for this node."""
     said = {
         "replica_only": change.cluster_replica_only,
         "reject_local_writes": change.cluster_reject_local_writes,
@@ -289,7 +294,7 @@ def _checked(change: AdminChange) -> tuple[dict[str, object], list[str]]:
 
 
 def with_changes(settings: Settings, repository: Repository) -> Settings:
-    """Return the settings of this node with the changes that hold; forget the others. Blocking."""
+    """Apply the stored overrides that are still valid, and discard the others. Blocking."""
     changes = _CHANGES.read(repository) or {}
     held = {name: both for name, both in changes.items() if getattr(settings, name) == both[1]}
     if held != changes:
@@ -299,9 +304,9 @@ def with_changes(settings: Settings, repository: Repository) -> Settings:
 
 
 def save_changes(settings: Settings, repository: Repository, values: dict[str, object]) -> None:
-    """Store other values for some settings, all or none; durable on return. Blocking.
+    """Store overrides for settings atomically. Blocking, and durable on return.
 
-    ``settings`` is what this node was started with; ``values`` go by the names of its fields.
+    ``settings`` holds the node's startup values. ``values`` is keyed by their field names.
     """
     changes = _CHANGES.read(repository) or {}
     changes |= {name: (value, getattr(settings, name)) for name, value in values.items()}

@@ -46,20 +46,20 @@ from aeorsync.wire.limits import KIB, MAX_COMMIT
 FOLDER: Final = TreePath("/dnsrecords")
 MAX_RECORD: Final = 64 * KIB
 MAX_KNOWN: Final = 50_000
-"""Records that are remembered, at most."""
+"""The maximum number of cached records."""
 _SUFFIX: Final = ".json"
 _LONGEST: Final = 200
-"""Characters of a file's name that a record's name and type may take."""
+"""The maximum number of characters that a record's name and type take in a file name."""
 _UNUSUAL: Final = re.compile(r"[^a-zA-Z0-9.-]+")
-"""What is not shown in the name of a file; some systems could not keep it."""
+"""Characters that are replaced in file names, because some systems cannot store them."""
 _FACTS: Final = ("name", "type", "value")
 MAX_SENDERS: Final = 1_000
 MAX_NAME: Final = 200
-"""Characters of a node's id."""
+"""The maximum length of a node ID."""
 _SENDERS: Final = Notes("cluster port senders", packed(tuple[int, int]))
 """The number and the time of the last snapshot of each node."""
 _OWN: Final = Note("cluster port own", "last", packed(tuple[bytes, int]))
-"""What the last snapshot of this node was made of, and its number."""
+"""The folder mark and sequence number of this node's last snapshot."""
 _log = get_logger(__name__)
 
 Edit = Callable[[Draft], object]
@@ -70,14 +70,14 @@ class RecordFile:
     """A file that holds a record."""
 
     path: TreePath
-    text: bytes  # the record without blanks
-    identity: bytes  # what tells it from other records
+    text: bytes  # the record as compact JSON
+    identity: bytes  # the key that identifies the record
     entry: Entry
-    version: Version  # the one that is shown; no node of dnsplane sees those in conflict with it
+    version: Version  # the winning version: dnsplane nodes never see conflicting versions
 
 
 def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
-    """Return a record without blanks, what tells it from others, and a name for its file."""
+    """Return a record's compact JSON, its identity and a name for its file."""
     try:
         fields = msgspec.json.decode(text, type=dict[str, Any])
         plain = msgspec.json.format(bytes(text), indent=-1)
@@ -99,9 +99,9 @@ def mark_of_sender(node_id: str) -> int:
 
 
 class RecordFiles:
-    """Reads the files that hold records. Blocking; one caller at a time.
+    """Reads the files that hold records. Blocking, and for one caller at a time.
 
-    What a file says is remembered by the hash of its content, so only changed ones are read again.
+    Parsed records are cached by content hash, so only changed files are read again.
     """
 
     def __init__(self, repository: Repository) -> None:
@@ -109,7 +109,7 @@ class RecordFiles:
         self._known: dict[bytes, tuple[bytes, bytes]] = {}
 
     def read(self, view: View) -> Iterator[RecordFile]:
-        """Yield the records of a view; a file that holds none counts with its last one, if any."""
+        """Yield the records of a view. An invalid file yields its last valid record, if any."""
         known, self._known = self._known, {}
         for key, data in view.walk(FOLDER):
             entry, path = decode_entry(data), from_key(key)
@@ -129,7 +129,7 @@ class RecordFiles:
                 yield RecordFile(path, *found, entry, version)
 
     def _last_record(self, view: View, path: TreePath) -> tuple[bytes, bytes] | None:
-        """Return what a file held before a typo: nodes of dnsplane delete what is left out."""
+        """Return a file's last valid record, because dnsplane nodes delete omitted records."""
         for past in sorted(past_versions(view, path), key=lambda one: one.until)[::-1]:
             if past.end == "deleted":
                 break
@@ -154,15 +154,15 @@ def last_change(view: View) -> int:
 def take_snapshot(
     files: RecordFiles, node_id: str, records: Sequence[msgspec.Raw], at_s: int | None
 ) -> int:
-    """Write the records of a node, and delete those that it wrote earlier and has no more.
+    """Write a node's records, and delete records that it wrote earlier and no longer has.
 
-    Blocking; durable on return.
+    Blocking, and durable on return.
 
-    ``at_s`` is when they were last changed, in seconds since the Unix epoch; without one after
-    that, it is now. Returns how many files changed.
+    ``at_s`` is the time of their last change, in seconds since the Unix epoch. If it is missing or
+    not positive, the current time is used. Returns the number of changed files.
 
     Raises:
-        BadRequestError: One is not a record; nothing was changed.
+        BadRequestError: A record is invalid. Nothing was changed.
     """
     sent = {identity: (plain, name) for plain, identity, name in map(parse_record, records)}
     mark, repository = mark_of_sender(node_id), files.repository
@@ -191,11 +191,11 @@ def _is_replaced(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -
 
 
 def _place(view: View, known: RecordFile | None, name: str) -> tuple[TreePath, Vector]:
-    """Return where a record goes, and what it replaces there."""
+    """Return the path for a record, and the versions that it replaces there."""
     if known is not None:
         return known.path, _seen(known)
     path, numbers = join(FOLDER, name), count(2)
-    # Somebody may have put another record into the file of that name, or what is none.
+    # The file with that name may hold another record or unrelated content.
     while (entry := view.entry(to_key(path))) is not None and visible_versions(entry).is_live:
         path = join(FOLDER, f"{name.removesuffix(_SUFFIX)}-{next(numbers)}{_SUFFIX}")
     return path, () if entry is None else entry.context
@@ -218,7 +218,7 @@ def _writing(
 
 
 def _delete(record: RecordFile, draft: Draft) -> None:
-    # Who has changed it since then wants to keep it.
+    # Keep the file if someone has changed it since it was read.
     if draft.entry(to_key(record.path)) == record.entry:
         delete_one(draft, record.path, _seen(record))
 
@@ -229,19 +229,19 @@ def _all_of(edits: Sequence[Edit], draft: Draft) -> None:
 
 
 class Senders:
-    """The numbers of snapshots. Blocking; one caller at a time."""
+    """Tracks the sequence numbers of snapshots. Blocking, and for one caller at a time."""
 
     def __init__(self, files: RecordFiles) -> None:
         self._files = files
         self._repository = files.repository
 
     def is_news(self, snapshot: Snapshot) -> bool:
-        """Whether a snapshot is later than the last one of its node.
+        """Whether a snapshot is newer than the previous snapshot from its node.
 
-        A node that has lost its count begins anew with small numbers, but at a later time.
+        A node that has lost its counter restarts with low numbers, but with a later timestamp.
 
         Raises:
-            OverloadedError: There have been too many nodes.
+            OverloadedError: The maximum number of senders has been reached.
         """
         name = snapshot.node_id
         if not name or len(name) > MAX_NAME:
@@ -254,17 +254,18 @@ class Senders:
         return max(snapshot.seq, 1) > last[0] or (snapshot.timestamp_unix or 0) > last[1]
 
     def note(self, snapshot: Snapshot) -> None:
-        """Remember that a snapshot was taken; durable on return."""
+        """Record that a snapshot was imported. Durable on return."""
         last = max(snapshot.seq, 1), snapshot.timestamp_unix or 0
         _SENDERS.at(snapshot.node_id).write(self._repository, last)
 
     def own_snapshot(self, now_ms: int) -> Snapshot:
         """Return all records of this node.
 
-        Without any, now or ever, the snapshot has no node id: others ignore it then, and would
-        otherwise delete all that they have.
+        If this node has never had records, the snapshot has no node ID. Other nodes then ignore it
+        instead of deleting all their records.
 
-        Its number is a time, so it also grows in a copy of the data folder that is restored.
+        The sequence number is a timestamp, so it keeps increasing after the data folder is
+        restored from a copy.
         """
         with self._repository.view() as view:
             records: dict[bytes, bytes] = {}

@@ -1,1 +1,1 @@
-"""The clustering operations of Harper, as another way to ask for what ``/sync/`` does."""
+"""Harper's clustering operations, as an alternative interface to ``/sync/``."""

@@ -14,14 +14,14 @@ _MOST = Meta(max_length=MAX_FILTERS)
 
 
 class Subscription(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A folder, and which way its files go.
+    """A folder and the direction in which its files are synced.
 
     Attributes:
-        database: Name of a folder at the root.
-        table: Name of a folder in it.
-        path: Instead of both, a glob such as ``/photos/2026/**``.
-        subscribe: Whether files come from the other node.
-        publish: Whether files go there.
+        database: The name of a top-level folder.
+        table: The name of a folder inside the database.
+        path: A glob such as ``/photos/2026/**``, instead of a database and table.
+        subscribe: Whether files are received from the other node.
+        publish: Whether files are sent to the other node.
     """
 
     database: str | msgspec.UnsetType = msgspec.UNSET
@@ -32,7 +32,7 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class Credentials(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What lets a caller in at another node.
+    """Credentials for another node.
 
     Attributes:
         password: A root key of that node.
@@ -46,19 +46,19 @@ class Credentials(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class ClusterNodeTerms(
     msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True
 ):
-    """Another node, and what is exchanged with it.
+    """Another node, and the data to sync with it.
 
     Attributes:
-        hostname: Its name, its host, or its host and port; the port is 6830 if it is missing.
-        url: Its base URL, instead.
-        verify_tls: False trusts any certificate of that node while it is asked.
-        authorization: A root key of that node as password, or the same as an ``Authorization``
-            field; not needed for a node of this cluster.
-        retain_authorization: Changes nothing: nodes of one cluster need no stored password.
-        revoked_certificates: Serial numbers of certificates that no node accepts any more.
-        shard: The zone of that node, which has to say the same itself (`--zone`).
-        start_time: See `PeerTerms`; for a node that joins.
-        subscriptions: What is exchanged; null or left out for everything.
+        hostname: The node's name, host, or host and port. The default port is 6830.
+        url: The node's base URL, instead of a host name.
+        verify_tls: False accepts any certificate from that node for this request.
+        authorization: A root key of that node, as a password or an ``Authorization`` header value.
+            A member of this cluster needs none.
+        retain_authorization: Ignored: nodes of one cluster need no stored password.
+        revoked_certificates: Serial numbers of certificates to revoke on all nodes.
+        shard: The node's zone, which must match its own `--zone` setting.
+        start_time: Applies to a joining node. See `PeerTerms`.
+        subscriptions: The folders to sync. Null or omitted means everything.
     """
 
     hostname: str = ""
@@ -73,7 +73,7 @@ class ClusterNodeTerms(
 
 
 class AddNode(ClusterNodeTerms, frozen=True, tag_field="operation", tag="add_node"):
-    """Adds a node to the cluster; it joins with all it has."""
+    """Adds a node to the cluster. The node joins with all of its files."""
 
 
 class SetNode(ClusterNodeTerms, frozen=True, tag_field="operation", tag="set_node"):
@@ -81,15 +81,15 @@ class SetNode(ClusterNodeTerms, frozen=True, tag_field="operation", tag="set_nod
 
 
 class UpdateNode(ClusterNodeTerms, frozen=True, tag_field="operation", tag="update_node"):
-    """Changes what is exchanged with a node, or adds it; other subscriptions stay."""
+    """Updates a node's subscriptions, or adds the node. Other subscriptions are kept."""
 
 
 class _Order(msgspec.Struct, frozen=True, tag_field="operation", forbid_unknown_fields=True):
-    """What the other operations have in common."""
+    """The base class of the remaining operations."""
 
 
 class RemoveNode(_Order, frozen=True, tag="remove_node"):
-    """Removes a node from the cluster, for ever.
+    """Permanently removes a node from the cluster.
 
     Attributes:
         hostname: See `ClusterNodeTerms`.
@@ -99,25 +99,25 @@ class RemoveNode(_Order, frozen=True, tag="remove_node"):
 
 
 class ShowCluster(_Order, frozen=True, tag="cluster_status"):
-    """Shows the links of this node."""
+    """Shows the peer connections of this node."""
 
 
 class ConfigureCluster(_Order, frozen=True, tag="configure_cluster"):
-    """Links this node to these nodes, and to no others.
+    """Replaces this node's peer connections with connections to the given nodes.
 
     Attributes:
-        connections: The nodes.
+        connections: The nodes to connect to.
     """
 
     connections: Annotated[list[ClusterNodeTerms], _MOST]
 
 
 class Route(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Where a node answers, by the scheme of the node that is asked.
+    """The address of a node. The scheme is that of the node that receives the request.
 
     Attributes:
-        hostname: Its host.
-        port: Its port.
+        hostname: The node's host.
+        port: The node's port.
     """
 
     hostname: str
@@ -125,21 +125,21 @@ class Route(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class SetRoutes(_Order, frozen=True, tag="cluster_set_routes"):
-    """Links this node to other nodes of its cluster.
+    """Connects this node to other nodes of its cluster.
 
     Attributes:
-        routes: Where they answer: URLs such as ``wss://host:6830``, or hosts and ports.
+        routes: The nodes' addresses: URLs such as ``wss://host:6830``, or hosts and ports.
     """
 
     routes: Annotated[list[str | Route], _MOST]
 
 
 class GetRoutes(_Order, frozen=True, tag="cluster_get_routes"):
-    """Lists where the linked nodes answer."""
+    """Lists the addresses of the connected peers."""
 
 
 class DeleteRoutes(_Order, frozen=True, tag="cluster_delete_routes"):
-    """Removes the links to nodes that answer there.
+    """Removes the peer connections to the given addresses.
 
     Attributes:
         routes: See `SetRoutes`.
@@ -162,11 +162,11 @@ Operation = (
 
 
 class Done(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What was done.
+    """The result of an operation.
 
     Attributes:
-        message: One sentence.
-        failed_nodes: Names of the nodes that could not be reached, or refused.
+        message: A one-sentence description.
+        failed_nodes: The names of nodes that were unreachable or rejected the request.
     """
 
     message: str
@@ -174,12 +174,12 @@ class Done(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RoutesSet(msgspec.Struct, frozen=True):
-    """Links that were made.
+    """The result of adding peer connections.
 
     Attributes:
-        message: One sentence.
-        set: Where their nodes answer.
-        skipped: Those that were there already.
+        message: A one-sentence description.
+        set: The routes that were added.
+        skipped: The routes that already existed.
     """
 
     message: str
@@ -188,12 +188,12 @@ class RoutesSet(msgspec.Struct, frozen=True):
 
 
 class RoutesDeleted(msgspec.Struct, frozen=True):
-    """Links that were removed.
+    """The result of removing peer connections.
 
     Attributes:
-        message: One sentence.
-        deleted: Where their nodes answer.
-        skipped: Those to which there was none.
+        message: A one-sentence description.
+        deleted: The routes that were removed.
+        skipped: The routes that did not exist.
     """
 
     message: str
@@ -202,18 +202,18 @@ class RoutesDeleted(msgspec.Struct, frozen=True):
 
 
 class DatabaseSocket(msgspec.Struct, frozen=True, kw_only=True):
-    """How the exchange with a node goes. Times are like ``Wed, 12 Feb 2025 19:09:34 GMT``.
+    """The sync status of one database. Times look like ``Wed, 12 Feb 2025 19:09:34 GMT``.
 
     Attributes:
-        database: A folder at the root; ``*`` for all.
-        connected: Whether the link is active.
-        latency: Milliseconds there and back; null when unknown.
+        database: A top-level folder, or ``*`` for all.
+        connected: Whether the peer connection is active.
+        latency: The round-trip time in milliseconds, or null if unknown.
         thread_id: Always 1.
-        nodes: The node.
-        lastCommitConfirmed: When it last took changes of this node.
-        lastReceivedRemoteTime: When the last change that came from it was written.
-        lastReceivedLocalTime: When changes last came from it.
-        lastSendTime: When changes last went there.
+        nodes: The name of the peer.
+        lastCommitConfirmed: The last time the peer accepted changes from this node.
+        lastReceivedRemoteTime: The write time of the last change received from the peer.
+        lastReceivedLocalTime: The last time changes were received from the peer.
+        lastSendTime: The last time changes were sent to the peer.
     """
 
     database: str
@@ -228,15 +228,15 @@ class DatabaseSocket(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterConnection(msgspec.Struct, frozen=True, kw_only=True):
-    """A link.
+    """A peer connection.
 
     Attributes:
-        replicateByDefault: Whether everything is exchanged that no subscription names.
-        replicates: False while the link is paused.
-        url: Where the node answers.
-        name: What it is called.
-        subscriptions: What is exchanged; null for everything.
-        database_sockets: How that goes.
+        replicateByDefault: Whether paths that no subscription names are synced.
+        replicates: False while the connection is paused.
+        url: The peer's address.
+        name: The peer's name.
+        subscriptions: The synced folders, or null for everything.
+        database_sockets: The sync status of each database.
     """
 
     replicateByDefault: bool  # noqa: N815  # as Harper spells it
@@ -248,13 +248,13 @@ class ClusterConnection(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterConnections(msgspec.Struct, frozen=True, kw_only=True):
-    """The links of this node.
+    """The peer connections of this node.
 
     Attributes:
         type: Always ``cluster-status``.
-        connections: The links, oldest first.
-        node_name: What this node is called.
-        is_enabled: Whether there is any link.
+        connections: The peer connections, oldest first.
+        node_name: The name of this node.
+        is_enabled: Whether any peer connection exists.
     """
 
     type: str = "cluster-status"

@@ -1,8 +1,8 @@
-"""``POST /operations``: the clustering operations of Harper; the body names one.
+"""``POST /operations``: Harper's clustering operations, selected by the request body.
 
-They change the same links and members as ``/sync/``, and keep nothing of their own. A link is
-shown as a connection, its filters and direction as subscriptions, and its address as a route: a
-URL (``wss://host:port``), or host and port for the scheme of this node.
+The operations change the same peer connections and members as ``/sync/``, and store no state of
+their own. A peer connection's filters and direction appear as subscriptions. Its address appears
+as a route: a URL (``wss://host:port``), or a host and port if it uses this node's scheme.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
@@ -63,7 +63,7 @@ AnyRoute: TypeAlias = str | Route
 
 _MAX_BODY: Final = 1 << 20
 _LOOKED_AT: Final = 1000
-"""Changes among which the last one of each node is searched."""
+"""The number of recent changes searched for each node's latest change."""
 _PORTS: Final = {"http": 80, "https": 443}
 _SOCKETS: Final = {"http": "ws", "https": "wss"}
 _WAYS: Final = {
@@ -81,13 +81,13 @@ routes = Routes()
 
 
 async def add_node(call: Call, order: ClusterNodeTerms) -> Done:
-    """Add a node to the cluster, or change the link to one that belongs to it."""
+    """Add a node to the cluster, or update the connection to an existing member."""
     await _connect(call, order, to_terms(order.subscriptions))
     return Done(f"Successfully added '{_name(order)}' to cluster")
 
 
 async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
-    """Change what is exchanged with a node; add it if it is not known."""
+    """Update a node's subscriptions, or add the node if it is unknown."""
     known = await find_node(call, _name(order))
     link = None if known is None else link_to(call.node, known)
     terms = PeerTerms()
@@ -100,7 +100,7 @@ async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
 
 
 async def remove_node(call: Call, order: RemoveNode) -> Done:
-    """Remove a node from the cluster for ever."""
+    """Permanently remove a node from the cluster."""
     member, node_id = call.node.member, await find_node(call, order.hostname)
     if node_id is None:
         raise NotFoundError(f"{order.hostname:.80} does not exist")
@@ -113,7 +113,7 @@ async def remove_node(call: Call, order: RemoveNode) -> Done:
 
 
 async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
-    """Link this node to some nodes, and to no others."""
+    """Replace this node's peer connections with connections to the given nodes."""
     all_terms = [(one, _name(one), to_terms(one.subscriptions)) for one in order.connections]
     kept: set[int | None] = set()
     failed: dict[str, AeorError] = {}
@@ -133,15 +133,15 @@ async def configure_cluster(call: Call, order: ConfigureCluster) -> Done:
 
 
 async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int:
-    """Link to a node, which joins this cluster if it is in none; return its node id."""
+    """Connect to a node and return its ID. A node without a cluster joins this cluster."""
     node, name = call.node, _name(order)
     revoked = [parse_serial(one) for one in order.revoked_certificates]
     if order.start_time is not None:
         parse_start(order.start_time, node.wall.now_ms())
     known = await find_node(call, name)
     await _check_shard(call, order, known)
-    place = order.url or order.hostname  # a node that is known may be named by what is no address
-    # It answers only if it belongs to this cluster.
+    place = order.url or order.hostname  # a known node may be given by name instead
+    # A node identifies itself only if it belongs to this cluster.
     if order.authorization is not None and (
         known is None or await node.member.identify(_address(call, place)) != known
     ):
@@ -163,7 +163,8 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
         if link_to(node, known) is None:
             fact = (await bridge.run(node.member.roster.facts.all)).get(known)
             told = fact.addresses[0] if fact is not None and fact.addresses else None
-            # With its terms at once, since it stays if the node does not answer.
+            # Set the options now, because the connection is kept even if the node does not
+            # respond.
             await node.member.add_peer(told or _address(call, place), terms, known)
         node_id = (await node.member.change_peer_on_both_ends(known, terms)).node_id
     if revoked:
@@ -172,7 +173,7 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
 
 
 async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None) -> None:
-    """Check that a node says itself that it is in the shard that a request names."""
+    """Check that the node's own zone matches the shard in the request."""
     if order.shard is None:
         return
     facts = await bridge.run(call.node.member.roster.facts.all)
@@ -185,7 +186,7 @@ async def _check_shard(call: Call, order: ClusterNodeTerms, node_id: int | None)
 
 
 def _name(order: ClusterNodeTerms) -> str:
-    """Return what a request calls a node."""
+    """Return the node name that a request uses."""
     if not (order.hostname or order.url):
         raise BadRequestError("hostname or url is required; nothing was changed")
     return order.hostname or order.url
@@ -208,7 +209,7 @@ def _key(stated: Credentials | str) -> str:
 
 
 async def cluster_status(call: Call, _order: ShowCluster) -> ClusterConnections:
-    """Show the links."""
+    """Return the status of the peer connections."""
     node, peers = call.node, await peer_states(call.node)
     names = await bridge.run(node.member.names)
     sums = await bridge.run(node.sync_stats.history.sums)
@@ -273,11 +274,11 @@ def _time(at_ms: int) -> str | None:
 
 
 async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
-    """Link to nodes; links that are there stay as they are."""
+    """Connect to nodes. Existing peer connections are unchanged."""
     reply = RoutesSet("cluster routes successfully set", [], [])
     for route, address in [(one, _address(call, one)) for one in order.routes]:
         link = _link_at(call, address)
-        # Harper writes ``wss://`` for any node. The scheme changes only if a node answers by it.
+        # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
         is_new = link is None or (
             _route(call, link.address) != _route(call, address)
             and await call.node.member.identify(address) is not None
@@ -297,7 +298,7 @@ async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
 
 
 async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
-    """Remove links."""
+    """Remove peer connections."""
     reply = RoutesDeleted("cluster routes successfully deleted", [], [])
     for route, address in [(one, _address(call, one)) for one in order.routes]:
         if link := _link_at(call, address):
@@ -307,7 +308,7 @@ async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
 
 
 def _link_at(call: Call, address: str) -> PeerState | None:
-    """Return the link to the host and port of an address, preferring one with its scheme."""
+    """Return the peer connection to an address's host and port, preferring the same scheme."""
     wanted, route = _host_and_port(address), _route(call, address)
     links = [one for one in call.node.member.peers() if _host_and_port(one.address) == wanted]
     return min(links, key=lambda one: _route(call, one.address) != route, default=None)
@@ -353,7 +354,7 @@ _SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
 
 
 class _Named(msgspec.Struct, frozen=True):
-    """What all bodies have."""
+    """The field that all request bodies have."""
 
     operation: object = ""
 
@@ -366,7 +367,7 @@ class _Named(msgspec.Struct, frozen=True):
     errors=(NotFoundError, ConflictError, RemovedError),
 )
 async def operate(call: Call) -> Json[object]:
-    """Carry out a clustering operation of Harper."""
+    """Run a Harper clustering operation."""
     data = await call.bytes(_MAX_BODY)
     name = str(call.parse(data, _Named).operation)
     if name not in _SHAPES:
@@ -379,7 +380,7 @@ async def operate(call: Call) -> Json[object]:
 
 
 def scheme_of(call: Call) -> str:
-    """Return the scheme that nodes are reached by if nobody says another."""
+    """Return the default URL scheme for reaching other nodes."""
     return "https" if call.request.scope.get("scheme") == "https" else "http"
 
 
@@ -398,7 +399,7 @@ async def find_node(call: Call, name: str) -> int | None:
         known.setdefault(peer.node_id, set()).update(_spellings((peer.address,)))
     found = [one for one in known.keys() - removed if name in known[one]]
     if not found:
-        # It may answer at an address of which this node has not heard yet.
+        # The node may be at an address that this node does not know yet.
         with suppress(BadRequestError):
             answering = await node.member.identify(_address(call, name))
             found = [one for one in known.keys() - removed if one == answering]
@@ -415,7 +416,7 @@ def _spellings(addresses: tuple[str, ...]) -> Iterator[str]:
 
 
 def link_to(node: Node, node_id: int) -> PeerState | None:
-    """Return the link to a node; None without one."""
+    """Return the peer connection to a node, or None."""
     return next((one for one in node.member.peers() if one.node_id == node_id), None)
 
 
@@ -423,9 +424,10 @@ def link_to(node: Node, node_id: int) -> PeerState | None:
 
 
 def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
-    """Return the settings of a link that exchanges this; None for everything.
+    """Convert subscriptions to peer connection settings. None means everything.
 
-    A link has one list of globs and one direction, so all subscriptions must go the same way.
+    A peer connection has one list of globs and one direction, so all subscriptions must have the
+    same direction.
     """
     if subscriptions is None:
         return PeerTerms(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
@@ -445,7 +447,7 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
 
 
 def of_link(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subscription] | None:
-    """Return the subscriptions that a link stands for; None for everything, both ways."""
+    """Convert a peer connection to subscriptions. None means everything, in both directions."""
     subscribe, publish = _NAMES[direction]
     if sync_paths is None:
         if direction is Direction.BOTH:
@@ -457,7 +459,7 @@ def of_link(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subs
 def merged(
     before: Iterable[Subscription] | None, news: Iterable[Subscription]
 ) -> list[Subscription]:
-    """Return subscriptions in which new ones take the place of those to the same folders."""
+    """Merge subscriptions. A new subscription replaces an old one for the same folder."""
     return [*{_glob(one): one for one in (*(before or ()), *news)}.values()]
 
 
