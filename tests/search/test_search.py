@@ -114,7 +114,7 @@ async def test_an_index_that_does_not_run_finds_no_nothing(
     put(kept.repository, "/a.txt", b"x")
     found = made(kept, tmp_path / "missing")
     task = asyncio.create_task(found.run())
-    with pytest.raises(UnavailableError, match="index of the search does not run: its process"):
+    with pytest.raises(UnavailableError, match="the search indexer is not running: its process"):
         await found.prepare()
     with pytest.raises(LostWorkerError):
         await task

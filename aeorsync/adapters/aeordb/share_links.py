@@ -134,7 +134,7 @@ async def make(call: Call) -> Json[ShareLink]:
     "GET",
     "/files/share-links",
     access=Access.USER,
-    parameters=(Parameter("path", {"type": "string"}, "What they show."),),
+    parameters=(Parameter("path", {"type": "string"}, "The shared path."),),
     needs="path",
     errors=(NotFoundError,),
 )
