@@ -131,14 +131,14 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     followed = await bridge.run(_followed, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await bridge.run(context.book.acked, context.link.id)
-    answer, is_listing = await observe(context, followed)
+    response, is_listing = await observe(context, followed)
     if is_listing:
         followed = msgspec.structs.replace(followed, listing=followed.listing + 1)
         # The number is stored before the listing starts and is never reused, because an
         # interrupted listing proves nothing about missing paths.
         await bridge.run(_follow, context, followed)
-    told, problems = merge_changes(answer)
-    report = Report(told=len(told), root=answer.root_hash, is_comparable=False)
+    told, problems = merge_changes(response)
+    report = Report(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in batches(((one, _size(one)) for one in told), PART_BYTES, PART):
@@ -147,10 +147,10 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
             await bridge.run(_list, context, group, followed.listing)
     if is_listing:
         report = await _take_unlisted(context, wanted, followed, report)
-    report = await _take_untold(context, wanted, followed, answer, report)
+    report = await _take_untold(context, wanted, followed, response, report)
     if not report.is_partial and not context.deferred:
         followed = msgspec.structs.replace(
-            followed, cursor=answer.root_hash, synced_at=context.now_ms
+            followed, cursor=response.root_hash, synced_at=context.now_ms
         )
         await bridge.run(_follow, context, followed)
     return report
@@ -194,7 +194,7 @@ async def _take_untold(
     context: AeordbContext,
     wanted: Filter,
     followed: Followed,
-    answer: AeordbDiff,
+    response: AeordbDiff,
     report: Report,
 ) -> Report:
     """Apply deletions of paths that the peer received and deleted since the last cycle.
@@ -202,8 +202,8 @@ async def _take_untold(
     The peer does not report these deletions, because it did not have the paths at the last cycle
     either.
     """
-    changes = answer.changes
-    live = {*_live(answer), *(x.path for x in changes.files_modified)}
+    changes = response.changes
+    live = {*_live(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
     after, book, link = b"", context.book, context.link.id
     while keys := await bridge.run(book.past, link, context.acked, after, PART):
@@ -221,30 +221,30 @@ async def _take_untold(
 async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDiff, bool]:
     """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
-    answer = _check(context, await context.remote.diff(followed.cursor, current))
+    response = _check(context, await context.remote.diff(followed.cursor, current))
     if followed.cursor is not None:
-        if not await _is_listing(context, followed, answer, current):
-            return answer, False
-        answer = _check(context, await context.remote.diff(None, current))
-    if followed.listing and not await bridge.run(_has_any_of_it, context, answer):
+        if not await _is_listing(context, followed, response, current):
+            return response, False
+        response = _check(context, await context.remote.diff(None, current))
+    if followed.listing and not await bridge.run(_has_any_of_it, context, response):
         _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
         await bridge.run(context.book.begin_anew, context.link.id)
-    return answer, True
+    return response, True
 
 
-def _check(context: AeordbContext, answer: AeordbDiff) -> AeordbDiff:
-    root = answer.root_hash
+def _check(context: AeordbContext, response: AeordbDiff) -> AeordbDiff:
+    root = response.root_hash
     if len(root) > _MAX_ROOT or not root.isascii() or not root.isalnum():
         raise BadRequestError(f"{context.link.address} sent a root that is none")
-    return answer
+    return response
 
 
-def merge_changes(answer: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]]:
+def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]]:
     """Merge the lists of a response into one change per path.
 
     A path that is listed as both deleted and present counts as present.
     """
-    changes = answer.changes
+    changes = response.changes
     found: dict[str, AeordbChange] = {}
     problems: list[Problem] = []
     files = [
@@ -265,7 +265,7 @@ def merge_changes(answer: AeordbDiff) -> tuple[list[AeordbChange], list[Problem]
 
 
 async def _is_listing(
-    context: AeordbContext, followed: Followed, answer: AeordbDiff, current: str
+    context: AeordbContext, followed: Followed, response: AeordbDiff, current: str
 ) -> bool:
     """Return whether a peer sent a full listing because it did not know the old root.
 
@@ -273,8 +273,8 @@ async def _is_listing(
     known path, the peer may have lost them all. One known path is therefore queried in the first
     cycle of a connection, and whenever the root changed without any listed change.
     """
-    changes = answer.changes
-    if answer.root_hash == followed.cursor or any(
+    changes = response.changes
+    if response.root_hash == followed.cursor or any(
         (
             changes.files_modified,
             changes.symlinks_modified,
@@ -283,9 +283,9 @@ async def _is_listing(
         )
     ):
         return False
-    if await bridge.run(_has_any_of_it, context, answer):
+    if await bridge.run(_has_any_of_it, context, response):
         return True
-    is_odd = context.is_first or all(map(is_private, _live(answer)))
+    is_odd = context.is_first or all(map(is_private, _live(response)))
     sample = await bridge.run(context.book.any_had, context.link.id) if is_odd else None
     if sample is None:
         return False
@@ -294,15 +294,15 @@ async def _is_listing(
     return path not in _live(there)
 
 
-def _live(answer: AeordbDiff) -> list[str]:
+def _live(response: AeordbDiff) -> list[str]:
     """Return the paths that a response lists as new."""
-    changes = answer.changes
+    changes = response.changes
     return [x.path for x in changes.files_added] + [x.path for x in changes.symlinks_added]
 
 
-def _has_any_of_it(context: AeordbContext, answer: AeordbDiff) -> bool:
+def _has_any_of_it(context: AeordbContext, response: AeordbDiff) -> bool:
     """Return whether a response lists as new any path that the peer had or was sent."""
-    paths = _live(answer)
+    paths = _live(response)
     for at in range(0, len(paths), PART):
         keys = [_raw_key(path) for path in paths[at : at + PART]]
         if context.book.had(context.link.id, keys) or context.book.given(context.link.id, keys):
