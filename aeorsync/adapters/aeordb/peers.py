@@ -274,10 +274,10 @@ class _PageFiller:
 
     def _state(self, key: bytes, entry: Entry | None, had: KnownState | None) -> KnownState | None:
         """Return a path's local state in AeorDB's form, or None if the peer already has it."""
-        sight = None if entry is None else visible_versions(entry)
-        if entry is None or sight is None or not sight.is_live:
+        visible = None if entry is None else visible_versions(entry)
+        if entry is None or visible is None or not visible.is_live:
             return KnownState(0, GONE, () if entry is None else entry.context)
-        version = sight.winner
+        version = visible.winner
         if version.kind == Kind.DIRECTORY:
             return KnownState(0, GONE, entry.context)
         is_alone = len(entry.versions) == 1
