@@ -143,29 +143,29 @@ class AeordbRemote:
         ``current`` is this node's own root, which the protocol requires. ``paths`` are globs.
         """
         body = msgspec.json.encode(_DiffRequest(current, since, paths))
-        answer = await self._read("/sync/diff", body, MAX_LISTING, DIFF_S)
-        return self._parse(answer, AeordbDiff)
+        response = await self._read("/sync/diff", body, MAX_LISTING, DIFF_S)
+        return self._parse(response, AeordbDiff)
 
     async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Fetch chunks, without those that the node does not hold; their bytes are not checked."""
         wanted = {name.hex(): name for name in ids}
         body = msgspec.json.encode(_ChunksRequest(list(wanted)))
-        answer = await self._read("/sync/chunks", body, MAX_BATCH, CHUNKS_S)
-        reply = self._parse(answer, _ChunksReply)
+        response = await self._read("/sync/chunks", body, MAX_BATCH, CHUNKS_S)
+        reply = self._parse(response, _ChunksReply)
         return {wanted[one.hash]: one.data for one in reply.chunks if one.hash in wanted}
 
     async def _read(self, path: str, body: bytes, limit: int, deadline_s: float) -> bytes:
         headers = {"Content-Type": "application/json", "Accept": "application/json"}
-        answer = bytearray()
+        response = bytearray()
         async with (
             self._connection.deadline(deadline_s),
             self._connection.open("POST", path, body, headers, idle_s=deadline_s) as pieces,
         ):
             async for piece in pieces:
-                answer += piece
-                if len(answer) > limit:
+                response += piece
+                if len(response) > limit:
                     raise TooLargeError(f"{self.address} answered {path} with over {limit} bytes")
-        return bytes(answer)
+        return bytes(response)
 
     def _parse(self, data: bytes, shape: type[T]) -> T:
         try:
