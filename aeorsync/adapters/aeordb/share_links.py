@@ -114,15 +114,15 @@ class ShareLinkRevoked(msgspec.Struct, frozen=True):
 )
 async def make(call: Call) -> Json[ShareLink]:
     """Create a public link, using AeorDB's request format."""
-    asked = await call.body(ShareLinkRequest)
-    if len(asked.paths) != 1:
+    body = await call.body(ShareLinkRequest)
+    if len(body.paths) != 1:
         raise BadRequestError("a public link shows one path; share the folder that has them all")
-    allowed = frozenset(asked.permissions or "-r--l---") - _UNSET
+    allowed = frozenset(body.permissions or "-r--l---") - _UNSET
     if allowed != _HAND_IN and not ("r" in allowed and allowed <= _LOOK):
         raise BadRequestError("a public link is for looking (-r--l---) or handing in (c-------)")
-    link = PublicLinkRequest(path=asked.paths[0], hand_in=allowed == _HAND_IN)
-    request = KeyRequest(expires_in_days=asked.expires_in_days, public_link=link)
-    base = _origin(asked.base_url) or link_base_url(call)
+    link = PublicLinkRequest(path=body.paths[0], hand_in=allowed == _HAND_IN)
+    request = KeyRequest(expires_in_days=body.expires_in_days, public_link=link)
+    base = _origin(body.base_url) or link_base_url(call)
     return await issue_key(
         call,
         request,
