@@ -189,9 +189,9 @@ class Session:
                 body = await self.reader.readexactly(length)
             # Parse in a thread, because a large message would block the event loop.
             message = await bridge.run(wire.parse_message, body)
-            answer = None if message is None else await handle(message)
-            if answer is not None:
-                frame = await bridge.run(wire.encode, answer)
+            response = None if message is None else await handle(message)
+            if response is not None:
+                frame = await bridge.run(wire.encode, response)
                 share.take(len(frame))
                 await self._send(frame)
 
