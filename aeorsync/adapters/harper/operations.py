@@ -457,10 +457,10 @@ def of_link(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subs
 
 
 def merged(
-    before: Iterable[Subscription] | None, news: Iterable[Subscription]
+    before: Iterable[Subscription] | None, updates: Iterable[Subscription]
 ) -> list[Subscription]:
     """Merge subscriptions. A new subscription replaces an old one for the same folder."""
-    return [*{_glob(one): one for one in (*(before or ()), *news)}.values()]
+    return [*{_glob(one): one for one in (*(before or ()), *updates)}.values()]
 
 
 def _glob(one: Subscription) -> str:
