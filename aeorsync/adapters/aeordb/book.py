@@ -138,7 +138,7 @@ class AeordbPeerBook:
         """Delete all records of a peer connection."""
         self._delete(link, "peers", "had", "given", "turns")
 
-    def begin_anew(self, link: int) -> None:
+    def reset_peer(self, link: int) -> None:
         """Delete all records except response numbers, which the peer's token may still contain."""
         self._delete(link, "peers", "had", "given")
 

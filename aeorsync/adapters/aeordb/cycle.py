@@ -228,7 +228,7 @@ async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDif
         response = _check(context, await context.remote.diff(None, current))
     if followed.listing and not await bridge.run(_has_any_of_it, context, response):
         _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
-        await bridge.run(context.book.begin_anew, context.link.id)
+        await bridge.run(context.book.reset_peer, context.link.id)
     return response, True
 
 
@@ -562,7 +562,7 @@ def _followed(context: AeordbContext) -> Followed:
     ):
         # The peer has a different database, or this node was restored from an older copy and lacks
         # changes that it had pulled.
-        book.begin_anew(link.id)
+        book.reset_peer(link.id)
         followed = None
     if followed is None:
         return Followed(node=context.node, filters=context.filters)
