@@ -259,7 +259,7 @@ class AeordbPeerBook:
         )
         return [bytes(row[0]) for row in self._all(sql, link, turn, after, limit)]
 
-    def owed(self, link: int, after: bytes, limit: int) -> list[bytes]:
+    def pending_keys(self, link: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys of all sent states that the peer has not reported back."""
         sql = "SELECT DISTINCT key FROM given WHERE link = ? AND key > ? ORDER BY key LIMIT ?"
         return [bytes(row[0]) for row in self._all(sql, link, after, limit)]

@@ -212,7 +212,7 @@ class AeordbPeers:
             )
             filler = _PageFiller(repository, book, link, page)
             # Unapplied changes come first, because they are few and already overdue.
-            for key in book.owed(link, b"", _OWED):
+            for key in book.pending_keys(link, b"", _OWED):
                 step = Step(cursor, key, found=view.entry(key))
                 if not page.has_room_for(step):
                     break
