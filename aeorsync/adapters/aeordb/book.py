@@ -128,7 +128,7 @@ class AeordbPeerBook:
 
     def follow(self, link: int, followed: Followed) -> None:
         """Record the pull progress of a peer connection."""
-        with self._writing() as base:
+        with self._transaction() as base:
             base.execute(
                 "INSERT OR REPLACE INTO peers VALUES (?, ?)",
                 (link, msgspec.msgpack.encode(followed)),
@@ -170,7 +170,7 @@ class AeordbPeerBook:
         ``seen`` has None for absent paths. ``listing`` is the number of the full listing that
         contained the states, or of the latest full listing.
         """
-        with self._writing() as base:
+        with self._transaction() as base:
             for key, had in seen.items():
                 if had is None:
                     base.execute("DELETE FROM had WHERE link = ? AND key = ?", (link, key))
@@ -188,7 +188,7 @@ class AeordbPeerBook:
 
     def list_again(self, link: int, keys: Iterable[bytes], listing: int) -> None:
         """Record that a full listing had these paths, with unchanged states."""
-        with self._writing() as base:
+        with self._transaction() as base:
             base.executemany(
                 "UPDATE had SET listing = ? WHERE link = ? AND key = ?",
                 ((listing, link, key) for key in keys),
@@ -214,7 +214,7 @@ class AeordbPeerBook:
 
         A response without states reuses the previous number.
         """
-        with self._writing() as base:
+        with self._transaction() as base:
             told, acked = self._turns(link)
             if not states:
                 return told
@@ -237,7 +237,7 @@ class AeordbPeerBook:
 
     def ack(self, link: int, turn: int) -> None:
         """Record that the peer has applied a response, and possibly parts of later ones."""
-        with self._writing() as base:
+        with self._transaction() as base:
             told, _ = self._turns(link)
             # If this file was lost, the peer's token is ahead. Later responses must get higher
             # numbers, or that token would acknowledge a response that never arrived.
@@ -248,7 +248,7 @@ class AeordbPeerBook:
 
     def doubt(self) -> None:
         """Mark all sent states as uncertain, after a peer did not get all requested chunks."""
-        with self._writing() as base:
+        with self._transaction() as base:
             base.execute("UPDATE given SET doubt = 1")
 
     def past(self, link: int, turn: int, after: bytes, limit: int) -> list[bytes]:
@@ -266,7 +266,7 @@ class AeordbPeerBook:
 
     def clear_pending(self, link: int, keys: Iterable[bytes]) -> None:
         """Delete the sent states of paths that are now in sync with the peer."""
-        with self._writing() as base:
+        with self._transaction() as base:
             base.executemany(
                 "DELETE FROM given WHERE link = ? AND key = ?", ((link, key) for key in keys)
             )
@@ -274,7 +274,7 @@ class AeordbPeerBook:
     # SQLite
 
     def _delete(self, link: int, *tables: str) -> None:
-        with self._writing() as base:
+        with self._transaction() as base:
             for table in tables:
                 base.execute(f"DELETE FROM {table} WHERE link = ?", (link,))  # noqa: S608 - our names
 
@@ -302,7 +302,7 @@ class AeordbPeerBook:
             return self._base.execute(sql, values).fetchall()
 
     @contextmanager
-    def _writing(self) -> Iterator[sqlite3.Connection]:
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
             try:
                 self._base.execute("BEGIN IMMEDIATE")
