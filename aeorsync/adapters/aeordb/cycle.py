@@ -114,7 +114,7 @@ class AeordbBatch:
 
     # States that the peer has, by key; None if it has nothing there.
     seen: dict[bytes, KnownState | None] = field(default_factory=dict)
-    news: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
+    new_changes: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
     # The chunks of the files among these, by key.
     ids: dict[bytes, "_File"] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
@@ -368,7 +368,7 @@ def _sort(
         if had is None or recognise(GONE, had, given) is not None:
             part.seen[key] = None
         elif not _is_deferred(context, key, given):
-            part.news.append(Finding(path, GONE, had=had))
+            part.new_changes.append(Finding(path, GONE, had=had))
         return
     finding, file = _read(path, told, had)
     size = 0 if file is None else file.size
@@ -379,7 +379,7 @@ def _sort(
         return
     if _is_deferred(context, key, given):
         return
-    part.news.append(finding)
+    part.new_changes.append(finding)
     if file is not None:
         part.ids[key] = file
 
@@ -451,7 +451,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
     sizes = {name: _expected(file) for file in part.ids.values() for name in file.ids}
     missing = await bridge.run(context.repository.store.touch, sizes)
     await bridge.run(_drop_misfits, context.repository, part, sizes, missing)
-    missing.intersection_update(name for finding in part.news for name in _ids(part, finding))
+    missing.intersection_update(name for finding in part.new_changes for name in _ids(part, finding))
     wanted = ((name, size) for name, size in sizes.items() if name in missing)
     for batch in batches(wanted, BATCH_BYTES, BATCH_IDS):
         chunks = await context.remote.chunks(batch)
@@ -470,7 +470,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
 def _prove(context: AeordbContext, part: AeordbBatch) -> None:
     """Read each changed file in full and compute its content hash. Blocking."""
     proven: list[Finding] = []
-    for finding in part.news:
+    for finding in part.new_changes:
         file = part.ids.get(to_key(finding.path))
         if file is None:
             proven.append(finding)
@@ -481,14 +481,14 @@ def _prove(context: AeordbContext, part: AeordbBatch) -> None:
             part.problems.append(_problem(finding.path, error))
         else:
             proven.append(replace(finding, content=content))
-    part.news = proven
+    part.new_changes = proven
 
 
 async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
     """Create versions for the new changes of a batch. Durable on return."""
     futures = [
         (finding, context.repository.commit(partial(adopt, finding=finding)))
-        for finding in part.news
+        for finding in part.new_changes
     ]
     for finding, future in futures:
         try:
@@ -536,14 +536,14 @@ def _store(repository: Repository, chunks: dict[bytes, bytes]) -> None:
 
 def _drop(part: AeordbBatch, why: Callable[[Finding, _File], str | None]) -> None:
     kept: list[Finding] = []
-    for finding in part.news:
+    for finding in part.new_changes:
         file = part.ids.get(to_key(finding.path))
         reason = None if file is None else why(finding, file)
         if reason is None:
             kept.append(finding)
         else:
             part.problems.append(Problem(finding.path, reason))
-    part.news = kept
+    part.new_changes = kept
 
 
 def _expected(file: _File) -> int:
