@@ -108,16 +108,16 @@ class AeordbSession:
             AeorError: Anything else that ends the connection.
         """
         self._link.changes_reported.set()
-        await self._link.pull(self._pull, self._judge)
+        await self._link.pull(self._pull, self._check_health)
 
-    async def _judge(self) -> None:
+    async def _check_health(self) -> None:
         if not self._link.apply_clock_check(await self.unsettled()):
             raise ClockOffError("its clock is off")
 
     async def _pull(self, _: str | None) -> Report:
         link, peer = self._link, self._peer
         context = link.context
-        await self._judge()
+        await self._check_health()
         ours = AeordbContext(
             context.repository,
             self._book,
