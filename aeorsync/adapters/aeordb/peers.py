@@ -194,7 +194,7 @@ class AeordbPeers:
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
         reply = await bridge.run(self.page, puller.link.record.id, since, reader_filter)
         if reply.changes != Changes():
-            puller.look_again()
+            puller.schedule_follow_up()
         return reply
 
     def page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
@@ -298,7 +298,7 @@ class AeordbPuller:
     is_ready: bool  # whether it may get changes now
     given: PeerScope  # the paths of which it may get changes
 
-    def look_again(self) -> None:
+    def schedule_follow_up(self) -> None:
         """Schedule a pull in `FOLLOW_UP_PULL_S`, to check that the node applied the changes."""
         if self.link is not None:
             asyncio.get_running_loop().call_later(LOOK_AGAIN_S, self.link.wake)
