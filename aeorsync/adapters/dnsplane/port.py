@@ -152,7 +152,7 @@ class Session:
         ``secret`` returns the token that clients must present.
         """
         try:
-            if await self._is_let_in(secret):
+            if await self._authenticate(secret):
                 while True:
                     await self._serve_one(handle)
         except (asyncio.IncompleteReadError, TimeoutError, OSError):
@@ -162,7 +162,7 @@ class Session:
             with suppress(OSError, TimeoutError):
                 await self._send(wire.encode(wire.Problem(error.message)))
 
-    async def _is_let_in(self, secret: Callable[[], str]) -> bool:
+    async def _authenticate(self, secret: Callable[[], str]) -> bool:
         """Read the first message, and return whether it authenticates the client."""
         try:
             async with asyncio.timeout(AUTH_S):
