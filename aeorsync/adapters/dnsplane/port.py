@@ -105,10 +105,10 @@ class ClusterPort:
             return await self._admin.apply(message)
         if isinstance(message, wire.Snapshot):
             async with self._turn:
-                await bridge.run(self._take, message)
+                await bridge.run(self._import_snapshot, message)
         return None
 
-    def _take(self, snapshot: wire.Snapshot) -> None:
+    def _import_snapshot(self, snapshot: wire.Snapshot) -> None:
         """Import another node's records.
 
         Errors are logged, because the message has no response.
