@@ -90,12 +90,12 @@ class ClusterPort:
         caller = str((writer.get_extra_info("peername") or ("unknown",))[0])
         try:
             session = Session(reader, writer, caller, self._node.limits.budget)
-            await session.run(lambda: self._admin.token, self._answer)
+            await session.run(lambda: self._admin.token, self._handle_message)
         finally:
             self._connections.discard(task)
             await _close(writer)
 
-    async def _answer(self, message: wire.Asked) -> wire.Answer | None:
+    async def _handle_message(self, message: wire.Asked) -> wire.Answer | None:
         if isinstance(message, wire.Ping):
             return wire.Pong()
         if isinstance(message, wire.Pull):
