@@ -115,7 +115,7 @@ class ClusterPort:
         """
         sender = snapshot.node_id
         try:
-            if not self._senders.is_news(snapshot):
+            if not self._senders.is_newer(snapshot):
                 _log.info("records known already", sender=sender, seq=snapshot.seq)
                 return
             records = snapshot.records or ()

@@ -235,7 +235,7 @@ class Senders:
         self._files = files
         self._repository = files.repository
 
-    def is_news(self, snapshot: Snapshot) -> bool:
+    def is_newer(self, snapshot: Snapshot) -> bool:
         """Whether a snapshot is newer than the previous snapshot from its node.
 
         A node that has lost its counter restarts with low numbers, but with a later timestamp.

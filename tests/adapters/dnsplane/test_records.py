@@ -90,11 +90,11 @@ def test_names_cannot_lead_out_of_the_folder(repository: Repository) -> None:
 def test_a_node_that_lost_its_count_is_heard_again(repository: Repository) -> None:
     senders = Senders(RecordFiles(repository))
     senders.note(Snapshot("x", 9, 1000))
-    assert not senders.is_news(Snapshot("x", 9, 1000))
-    assert not senders.is_news(Snapshot("x", 8, 1000))
-    assert senders.is_news(Snapshot("x", 10, 900))
-    assert senders.is_news(Snapshot("x", 1, 1001))
-    assert not senders.is_news(Snapshot("", 1, 1001))
+    assert not senders.is_newer(Snapshot("x", 9, 1000))
+    assert not senders.is_newer(Snapshot("x", 8, 1000))
+    assert senders.is_newer(Snapshot("x", 10, 900))
+    assert senders.is_newer(Snapshot("x", 1, 1001))
+    assert not senders.is_newer(Snapshot("", 1, 1001))
 
 
 def test_the_time_of_an_answer_is_that_of_the_last_change() -> None:
