@@ -33,7 +33,7 @@ from aeorsync.storage.store.compression import pack
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class ReportedState:
     """A new state that a peer reports for a path."""
 
     path: TreePath
@@ -55,7 +55,7 @@ class Adopted:
     conflict: bool = False  # whether the new version is in conflict with another
 
 
-def adopt(draft: Draft, finding: Finding) -> Adopted:
+def adopt(draft: Draft, finding: ReportedState) -> Adopted:
     """Create a version for a state that a peer reports, unless the version exists.
 
     Raises:
@@ -81,7 +81,7 @@ def adopt(draft: Draft, finding: Finding) -> Adopted:
     )
 
 
-def _adopt_deletion(draft: Draft, finding: Finding, entry: Entry | None) -> Adopted:
+def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -> Adopted:
     live = [] if entry is None else [v for v in entry.versions if _is_leaf(v)]
     if not live or finding.had is None:
         return Adopted(None)
@@ -94,7 +94,7 @@ def _adopt_deletion(draft: Draft, finding: Finding, entry: Entry | None) -> Adop
     return Adopted(None, changed=True, conflict=_is_conflict(draft, finding.path))
 
 
-def _known_as(finding: Finding, entry: Entry) -> Vector | None:
+def _known_as(finding: ReportedState, entry: Entry) -> Vector | None:
     """Return the context of the reported state, if a version here equals or replaced it."""
     equal = [version for version in entry.versions if _is_same(finding, version)]
     if equal:
@@ -111,7 +111,7 @@ def _known_as(finding: Finding, entry: Entry) -> Vector | None:
     return had if is_older else None
 
 
-def _is_same(finding: Finding, version: Version) -> bool:
+def _is_same(finding: ReportedState, version: Version) -> bool:
     if version.deleted or version.kind != finding.kind:
         return False
     if finding.kind == Kind.SYMLINK:
@@ -125,7 +125,7 @@ def _is_leaf(version: Version) -> bool:
     return not version.deleted and version.kind != Kind.DIRECTORY
 
 
-def _state(draft: Draft, finding: Finding, entry: Entry | None, context: Vector) -> State:
+def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: Vector) -> State:
     """Return the state to write; fields that AeorDB does not have keep their values."""
     seen = [] if entry is None else [v for v in entry.versions if covers(context, v.dot)]
     before = max(seen, key=lambda version: version.rank, default=None)

@@ -24,7 +24,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.adapters.aeordb.adopt import Finding, adopt, assemble, mark_of
+from aeorsync.adapters.aeordb.adopt import ReportedState, adopt, assemble, mark_of
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, Followed, Given
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
@@ -114,7 +114,7 @@ class AeordbBatch:
 
     # States that the peer has, by key; None if it has nothing there.
     seen: dict[bytes, KnownState | None] = field(default_factory=dict)
-    new_changes: list[Finding] = field(default_factory=list)  # changes that clients made on the peer
+    new_changes: list[ReportedState] = field(default_factory=list)  # changes that clients made on the peer
     # The chunks of the files among these, by key.
     ids: dict[bytes, "_File"] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
@@ -368,7 +368,7 @@ def _sort(
         if had is None or recognise(GONE, had, given) is not None:
             part.seen[key] = None
         elif not _is_deferred(context, key, given):
-            part.new_changes.append(Finding(path, GONE, had=had))
+            part.new_changes.append(ReportedState(path, GONE, had=had))
         return
     finding, file = _read(path, told, had)
     size = 0 if file is None else file.size
@@ -386,7 +386,7 @@ def _sort(
 
 def _read(
     path: TreePath, told: AeordbChange, had: KnownState | None
-) -> tuple[Finding, _File | None]:
+) -> tuple[ReportedState, _File | None]:
     """Return the checked change, and the chunks if it is a file."""
     item = told.item
     if isinstance(item, AeordbFile):
@@ -394,11 +394,11 @@ def _read(
         kind = (item.content_type or "")[:MAX_CONTENT_TYPE]
         shown = kind if kind.isprintable() else ""
         mark = file_mark(file.ids)
-        return Finding(path, mark, Kind.FILE, content_type=shown, had=had), file
+        return ReportedState(path, mark, Kind.FILE, content_type=shown, had=had), file
     target = "" if item is None else item.target
     if not 0 < len(target) <= MAX_TARGET or not target.isprintable():
         raise BadRequestError("the target of the link is empty, too long or not printable")
-    return Finding(path, link_mark(path, target), Kind.SYMLINK, target=target, had=had), None
+    return ReportedState(path, link_mark(path, target), Kind.SYMLINK, target=target, had=had), None
 
 
 def _last_had(
@@ -430,7 +430,7 @@ def _read_file(item: AeordbFile) -> _File:
     return _File([parse_hash(text) for text in item.chunk_hashes], item.size)
 
 
-def _ours(repository: Repository, view: View, finding: Finding, size: int) -> Iterator[KnownState]:
+def _ours(repository: Repository, view: View, finding: ReportedState, size: int) -> Iterator[KnownState]:
     """Yield the states of this node's versions that may be equal to the reported one."""
     entry = view.entry(to_key(finding.path))
     for version in entry.versions if entry is not None else ():
@@ -469,7 +469,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
 
 def _prove(context: AeordbContext, part: AeordbBatch) -> None:
     """Read each changed file in full and compute its content hash. Blocking."""
-    proven: list[Finding] = []
+    proven: list[ReportedState] = []
     for finding in part.new_changes:
         file = part.ids.get(to_key(finding.path))
         if file is None:
@@ -503,7 +503,7 @@ async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
         part.conflicts += adopted.conflict
 
 
-def _ids(part: AeordbBatch, finding: Finding) -> Sequence[bytes]:
+def _ids(part: AeordbBatch, finding: ReportedState) -> Sequence[bytes]:
     file = part.ids.get(to_key(finding.path))
     return () if file is None else file.ids
 
@@ -514,7 +514,7 @@ def _drop_misfits(
     """Report files that exceed the free disk space as problems, and skip them."""
     spare = repository.store.room.spare()
 
-    def why(_: Finding, file: _File) -> str | None:
+    def why(_: ReportedState, file: _File) -> str | None:
         nonlocal spare
         need = sum(sizes[name] for name in missing.intersection(file.ids))
         if need > spare:
@@ -534,8 +534,8 @@ def _store(repository: Repository, chunks: dict[bytes, bytes]) -> None:
         repository.receive([pack(name, data) for name, data in chunks.items()])
 
 
-def _drop(part: AeordbBatch, why: Callable[[Finding, _File], str | None]) -> None:
-    kept: list[Finding] = []
+def _drop(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:
+    kept: list[ReportedState] = []
     for finding in part.new_changes:
         file = part.ids.get(to_key(finding.path))
         reason = None if file is None else why(finding, file)
