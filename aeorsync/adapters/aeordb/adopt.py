@@ -46,7 +46,7 @@ class ReportedState:
 
 
 @dataclass(frozen=True, slots=True)
-class Adopted:
+class AdoptionResult:
     """The result of `adopt`."""
 
     # The peer's current state, with the versions it has seen, or None if the path is absent.
@@ -55,7 +55,7 @@ class Adopted:
     conflict: bool = False  # whether the new version is in conflict with another
 
 
-def adopt(draft: Draft, finding: ReportedState) -> Adopted:
+def adopt(draft: Draft, finding: ReportedState) -> AdoptionResult:
     """Create a version for a state that a peer reports, unless the version exists.
 
     Raises:
@@ -67,31 +67,31 @@ def adopt(draft: Draft, finding: ReportedState) -> Adopted:
     context = None if entry is None else _known_as(finding, entry)
     if context is not None:
         seen = union(context, () if finding.had is None else finding.had.context)
-        return Adopted(KnownState(finding.kind, finding.mark, seen))
+        return AdoptionResult(KnownState(finding.kind, finding.mark, seen))
     context = context_of_change(finding.had, entry)
     _make_parents(draft, finding.path)
     state = _state(draft, finding, entry, context)
     version = draft.write(finding.path, state, context)
     draft.may_collide(finding.path)
     seen = union(version.vector, (version.dot,))
-    return Adopted(
+    return AdoptionResult(
         KnownState(finding.kind, finding.mark, seen),
         changed=True,
         conflict=_is_conflict(draft, finding.path),
     )
 
 
-def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -> Adopted:
+def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -> AdoptionResult:
     live = [] if entry is None else [v for v in entry.versions if _is_leaf(v)]
     if not live or finding.had is None:
-        return Adopted(None)
+        return AdoptionResult(None)
     context = finding.had.context
     known = [version for version in live if covers(context, version.dot)]
     # Without a base hash if the peer deleted an older version: the newer ones stay, in conflict.
     best = max(known or live, key=lambda version: version.rank)
     base = best.content.hash if len(known) == len(live) == 1 else b""
     draft.write(finding.path, state_of(best, deleted=True, base=base, author=NOBODY), context)
-    return Adopted(None, changed=True, conflict=_is_conflict(draft, finding.path))
+    return AdoptionResult(None, changed=True, conflict=_is_conflict(draft, finding.path))
 
 
 def _known_as(finding: ReportedState, entry: Entry) -> Vector | None:
