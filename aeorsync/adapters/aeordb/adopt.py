@@ -64,7 +64,7 @@ def adopt(draft: Draft, finding: ReportedState) -> AdoptionResult:
     entry = draft.entry(to_key(finding.path))
     if finding.kind is None:
         return _adopt_deletion(draft, finding, entry)
-    context = None if entry is None else _known_as(finding, entry)
+    context = None if entry is None else _known_context(finding, entry)
     if context is not None:
         seen = union(context, () if finding.had is None else finding.had.context)
         return AdoptionResult(KnownState(finding.kind, finding.mark, seen))
@@ -94,7 +94,7 @@ def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -
     return AdoptionResult(None, changed=True, conflict=_is_conflict(draft, finding.path))
 
 
-def _known_as(finding: ReportedState, entry: Entry) -> Vector | None:
+def _known_context(finding: ReportedState, entry: Entry) -> Vector | None:
     """Return the context of the reported state, if a version here equals or replaced it."""
     equal = [version for version in entry.versions if _is_same(finding, version)]
     if equal:
