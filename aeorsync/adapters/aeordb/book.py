@@ -72,7 +72,7 @@ def refuse_shared(store: Store) -> None:
         )
 
 
-class Followed(msgspec.Struct, frozen=True, kw_only=True):
+class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
     """The progress of pulling from a peer."""
 
     node: str  # id of the peer, as text
@@ -121,12 +121,12 @@ class AeordbPeerBook:
 
     # Progress
 
-    def followed(self, link: int) -> Followed | None:
+    def followed(self, link: int) -> PullProgress | None:
         """Return the pull progress of a peer connection, or None."""
         row = self._one("SELECT mark FROM peers WHERE link = ?", link)
-        return None if row is None else msgspec.msgpack.decode(row[0], type=Followed)
+        return None if row is None else msgspec.msgpack.decode(row[0], type=PullProgress)
 
-    def follow(self, link: int, followed: Followed) -> None:
+    def follow(self, link: int, followed: PullProgress) -> None:
         """Record the pull progress of a peer connection."""
         with self._transaction() as base:
             base.execute(

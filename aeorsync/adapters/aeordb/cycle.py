@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import ReportedState, adopt, assemble, mark_of
-from aeorsync.adapters.aeordb.book import AeordbPeerBook, Followed, Given
+from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, Given
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
     GONE,
@@ -160,7 +160,7 @@ async def _take(
     context: AeordbContext,
     group: Sequence[AeordbChange],
     wanted: Filter,
-    followed: Followed,
+    followed: PullProgress,
     report: Report,
 ) -> Report:
     part = await bridge.run(make_batch, context, group, wanted)
@@ -178,7 +178,7 @@ async def _take(
 
 
 async def _take_unlisted(
-    context: AeordbContext, wanted: Filter, followed: Followed, report: Report
+    context: AeordbContext, wanted: Filter, followed: PullProgress, report: Report
 ) -> Report:
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
@@ -193,7 +193,7 @@ async def _take_unlisted(
 async def _take_untold(
     context: AeordbContext,
     wanted: Filter,
-    followed: Followed,
+    followed: PullProgress,
     response: AeordbDiff,
     report: Report,
 ) -> Report:
@@ -218,7 +218,7 @@ async def _take_untold(
 # Observe
 
 
-async def observe(context: AeordbContext, followed: Followed) -> tuple[AeordbDiff, bool]:
+async def observe(context: AeordbContext, followed: PullProgress) -> tuple[AeordbDiff, bool]:
     """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
     response = _check(context, await context.remote.diff(followed.cursor, current))
@@ -265,7 +265,7 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
 
 
 async def _is_listing(
-    context: AeordbContext, followed: Followed, response: AeordbDiff, current: str
+    context: AeordbContext, followed: PullProgress, response: AeordbDiff, current: str
 ) -> bool:
     """Return whether a peer sent a full listing because it did not know the old root.
 
@@ -553,7 +553,7 @@ def _expected(file: _File) -> int:
 # Record and advance
 
 
-def _followed(context: AeordbContext) -> Followed:
+def _followed(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
     book, link, repository = context.book, context.link, context.repository
     followed = book.followed(link.id)
@@ -565,20 +565,20 @@ def _followed(context: AeordbContext) -> Followed:
         book.reset_peer(link.id)
         followed = None
     if followed is None:
-        return Followed(node=context.node, filters=context.filters)
+        return PullProgress(node=context.node, filters=context.filters)
     if followed.filters != context.filters:
         followed = msgspec.structs.replace(followed, cursor=None, filters=context.filters)
     return followed
 
 
-def _follow(context: AeordbContext, followed: Followed) -> None:
+def _follow(context: AeordbContext, followed: PullProgress) -> None:
     repository = context.repository
     place = msgspec.structs.replace(followed, epoch=repository.epoch, seq=repository.head.seq)
     context.book.follow(context.link.id, place)
 
 
 def _see(
-    context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: Followed
+    context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: PullProgress
 ) -> None:
     # The position of this node's feed is stored first. If this node is restored from an older
     # copy, `_load_progress` then detects that the recorded states are invalid.
