@@ -84,7 +84,7 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
     synced_at: int = 0  # when, in milliseconds since the Unix epoch
 
 
-class Given(KnownState, frozen=True, array_like=True, gc=False, kw_only=True):
+class SentState(KnownState, frozen=True, array_like=True, gc=False, kw_only=True):
     """A state that was sent to a peer."""
 
     turn: int  # number of the response that contained it
@@ -196,7 +196,7 @@ class AeordbPeerBook:
 
     # States sent to the peer
 
-    def given(self, link: int, keys: Iterable[bytes]) -> dict[bytes, list[Given]]:
+    def given(self, link: int, keys: Iterable[bytes]) -> dict[bytes, list[SentState]]:
         """Return the sent states that the peer has not reported back yet, oldest first."""
         sql = (
             "SELECT kind, mark, context, turn, at, doubt FROM given"
@@ -322,10 +322,10 @@ def _had(row: tuple[Any, ...]) -> KnownState:
     return KnownState(kind, mark, _unpack(context))
 
 
-def _given(row: tuple[Any, ...]) -> Given:
+def _given(row: tuple[Any, ...]) -> SentState:
     kind, mark, context, turn, at, doubt = row
     fields = {"turn": turn, "at": at, "is_doubtful": bool(doubt)}
-    return Given(kind, mark, _unpack(context), **fields)
+    return SentState(kind, mark, _unpack(context), **fields)
 
 
 _pack = msgspec.msgpack.Encoder().encode

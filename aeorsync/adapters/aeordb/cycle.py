@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.adapters.aeordb.adopt import ReportedState, adopt, assemble, mark_of
-from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, Given
+from aeorsync.adapters.aeordb.book import AeordbPeerBook, PullProgress, SentState
 from aeorsync.adapters.aeordb.remote import AeordbDiff, AeordbFile, AeordbLink, AeordbRemote
 from aeorsync.adapters.aeordb.states import (
     GONE,
@@ -355,7 +355,7 @@ def _sort(
     part: AeordbBatch,
     what: tuple[bytes, TreePath, AeordbChange],
     had: KnownState | None,
-    given: Sequence[Given],
+    given: Sequence[SentState],
 ) -> None:
     """Classify one change as a known state, a new change or a deferred path.
 
@@ -402,7 +402,7 @@ def _read(
 
 
 def _last_had(
-    context: AeordbContext, had: KnownState | None, given: Sequence[Given]
+    context: AeordbContext, had: KnownState | None, given: Sequence[SentState]
 ) -> KnownState | None:
     """Return the last state that the peer certainly had."""
     sure = [one for one in given if one.turn <= context.acked and not one.is_doubtful]
@@ -413,7 +413,7 @@ def _last_had(
     return KnownState(last.kind, last.mark, known)
 
 
-def _is_deferred(context: AeordbContext, key: bytes, given: Sequence[Given]) -> bool:
+def _is_deferred(context: AeordbContext, key: bytes, given: Sequence[SentState]) -> bool:
     """Defer a path if the peer may not have applied a sent state yet. Return whether it was."""
     is_young = any(
         one.turn > context.acked and not one.is_doubtful and context.now_ms - one.at < DEFER_MS
