@@ -54,7 +54,7 @@ from aeorsync.storage.store.disk_space import no_room
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_FILE_CHUNKS, MIB
 
-PART: Final = 500
+MAX_BATCH_PATHS: Final = 500
 """The maximum number of paths in a batch."""
 PART_BYTES: Final = 1024 * MIB
 """The maximum total file size of a batch, unless a single file is larger."""
@@ -141,7 +141,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     report = Report(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
-    for group in batches(((one, _size(one)) for one in told), PART_BYTES, PART):
+    for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
         report = await _take(context, group, wanted, followed, report)
         if is_listing:
             await bridge.run(_list, context, group, followed.listing)
@@ -183,7 +183,7 @@ async def _take_unlisted(
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
     listing = followed.listing
-    while keys := await bridge.run(context.book.unlisted, link, listing, after, PART):
+    while keys := await bridge.run(context.book.unlisted, link, listing, after, MAX_BATCH_PATHS):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
         report = await _take(context, gone, wanted, followed, report)
@@ -206,7 +206,7 @@ async def _take_untold(
     live = {*_live(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
     after, book, link = b"", context.book, context.link.id
-    while keys := await bridge.run(book.past, link, context.acked, after, PART):
+    while keys := await bridge.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
         after = keys[-1]
         had = await bridge.run(book.had, link, keys)
         gone = [key for key in keys if key not in had and from_key(key) not in live]
@@ -303,8 +303,8 @@ def _live(response: AeordbDiff) -> list[str]:
 def _has_any_of_it(context: AeordbContext, response: AeordbDiff) -> bool:
     """Return whether a response lists as new any path that the peer had or was sent."""
     paths = _live(response)
-    for at in range(0, len(paths), PART):
-        keys = [_raw_key(path) for path in paths[at : at + PART]]
+    for at in range(0, len(paths), MAX_BATCH_PATHS):
+        keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
         if context.book.had(context.link.id, keys) or context.book.given(context.link.id, keys):
             return True
     return False
