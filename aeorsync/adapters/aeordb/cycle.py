@@ -142,7 +142,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
-        report = await _take(context, group, wanted, followed, report)
+        report = await _apply_batch(context, group, wanted, followed, report)
         if is_listing:
             await bridge.run(_list, context, group, followed.listing)
     if is_listing:
@@ -156,7 +156,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     return report
 
 
-async def _take(
+async def _apply_batch(
     context: AeordbContext,
     group: Sequence[AeordbChange],
     wanted: Filter,
@@ -186,7 +186,7 @@ async def _take_unlisted(
     while keys := await bridge.run(context.book.unlisted, link, listing, after, MAX_BATCH_PATHS):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
-        report = await _take(context, gone, wanted, followed, report)
+        report = await _apply_batch(context, gone, wanted, followed, report)
     return report
 
 
@@ -211,7 +211,7 @@ async def _take_untold(
         had = await bridge.run(book.had, link, keys)
         gone = [key for key in keys if key not in had and from_key(key) not in live]
         changes_made = [AeordbChange(from_key(key), None) for key in gone]
-        report = await _take(context, changes_made, wanted, followed, report)
+        report = await _apply_batch(context, changes_made, wanted, followed, report)
     return report
 
 
