@@ -146,7 +146,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
         if is_listing:
             await bridge.run(_list, context, group, followed.listing)
     if is_listing:
-        report = await _take_unlisted(context, wanted, followed, report)
+        report = await _apply_unlisted_deletions(context, wanted, followed, report)
     report = await _take_untold(context, wanted, followed, response, report)
     if not report.is_partial and not context.deferred:
         followed = msgspec.structs.replace(
@@ -177,7 +177,7 @@ async def _apply_batch(
     return _with_problems(report, part.problems)
 
 
-async def _take_unlisted(
+async def _apply_unlisted_deletions(
     context: AeordbContext, wanted: Filter, followed: PullProgress, report: Report
 ) -> Report:
     """Apply deletions for known paths that are missing from a full listing."""
