@@ -147,7 +147,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
             await bridge.run(_list, context, group, followed.listing)
     if is_listing:
         report = await _apply_unlisted_deletions(context, wanted, followed, report)
-    report = await _take_untold(context, wanted, followed, response, report)
+    report = await _apply_unreported_deletions(context, wanted, followed, response, report)
     if not report.is_partial and not context.deferred:
         followed = msgspec.structs.replace(
             followed, cursor=response.root_hash, synced_at=context.now_ms
@@ -190,7 +190,7 @@ async def _apply_unlisted_deletions(
     return report
 
 
-async def _take_untold(
+async def _apply_unreported_deletions(
     context: AeordbContext,
     wanted: Filter,
     followed: PullProgress,
