@@ -226,7 +226,7 @@ async def observe(context: AeordbContext, followed: PullProgress) -> tuple[Aeord
         if not await _is_listing(context, followed, response, current):
             return response, False
         response = _check(context, await context.remote.diff(None, current))
-    if followed.listing and not await bridge.run(_has_any_of_it, context, response):
+    if followed.listing and not await bridge.run(_lists_known_path, context, response):
         _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
         await bridge.run(context.book.reset_peer, context.link.id)
     return response, True
@@ -283,7 +283,7 @@ async def _is_listing(
         )
     ):
         return False
-    if await bridge.run(_has_any_of_it, context, response):
+    if await bridge.run(_lists_known_path, context, response):
         return True
     is_odd = context.is_first or all(map(is_private, _live(response)))
     sample = await bridge.run(context.book.any_had, context.link.id) if is_odd else None
@@ -300,7 +300,7 @@ def _live(response: AeordbDiff) -> list[str]:
     return [x.path for x in changes.files_added] + [x.path for x in changes.symlinks_added]
 
 
-def _has_any_of_it(context: AeordbContext, response: AeordbDiff) -> bool:
+def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     """Return whether a response lists as new any path that the peer had or was sent."""
     paths = _live(response)
     for at in range(0, len(paths), MAX_BATCH_PATHS):
