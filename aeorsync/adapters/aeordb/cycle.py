@@ -336,7 +336,7 @@ def make_batch(
     with context.repository.view() as view:
         for key, (told, path) in keyed.items():
             try:
-                _sort(context, view, part, (key, path, told), had.get(key), given.get(key, []))
+                _classify_change(context, view, part, (key, path, told), had.get(key), given.get(key, []))
             except AeorError as error:
                 part.problems.append(_problem(told.path, error))
     return part
@@ -349,7 +349,7 @@ def _parse_path(text: str) -> TreePath:
     return path
 
 
-def _sort(
+def _classify_change(
     context: AeordbContext,
     view: View,
     part: AeordbBatch,
