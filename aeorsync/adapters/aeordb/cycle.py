@@ -372,7 +372,7 @@ def _classify_change(
         return
     finding, file = _read(path, told, had)
     size = 0 if file is None else file.size
-    ours = _ours(context.repository, view, finding, size)
+    ours = _local_states(context.repository, view, finding, size)
     known = recognise(finding.mark, had, [*given, *ours])
     if known is not None:
         part.seen[key] = KnownState(told.kind, finding.mark, known)
@@ -430,7 +430,7 @@ def _read_file(item: AeordbFile) -> _File:
     return _File([parse_hash(text) for text in item.chunk_hashes], item.size)
 
 
-def _ours(repository: Repository, view: View, finding: ReportedState, size: int) -> Iterator[KnownState]:
+def _local_states(repository: Repository, view: View, finding: ReportedState, size: int) -> Iterator[KnownState]:
     """Yield the states of this node's versions that may be equal to the reported one."""
     entry = view.entry(to_key(finding.path))
     for version in entry.versions if entry is not None else ():
