@@ -165,7 +165,7 @@ async def _apply_batch(
 ) -> Report:
     part = await bridge.run(make_batch, context, group, wanted)
     await _fetch(context, part)
-    await bridge.run(_prove, context, part)
+    await bridge.run(_hash_files, context, part)
     await _adopt_all(context, part)
     await bridge.run(_see, context, part.seen, followed)
     report = msgspec.structs.replace(
@@ -467,7 +467,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
         _drop(part, lambda _, file: next((lost[x] for x in file.ids if x in lost), None))
 
 
-def _prove(context: AeordbContext, part: AeordbBatch) -> None:
+def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
     """Read each changed file in full and compute its content hash. Blocking."""
     proven: list[ReportedState] = []
     for finding in part.new_changes:
