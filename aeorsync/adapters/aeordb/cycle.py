@@ -450,7 +450,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
     lost: dict[bytes, str] = {}
     sizes = {name: _expected(file) for file in part.ids.values() for name in file.ids}
     missing = await bridge.run(context.repository.store.touch, sizes)
-    await bridge.run(_drop_misfits, context.repository, part, sizes, missing)
+    await bridge.run(_drop_oversized, context.repository, part, sizes, missing)
     missing.intersection_update(name for finding in part.new_changes for name in _ids(part, finding))
     wanted = ((name, size) for name, size in sizes.items() if name in missing)
     for batch in batches(wanted, BATCH_BYTES, BATCH_IDS):
@@ -508,7 +508,7 @@ def _ids(part: AeordbBatch, finding: ReportedState) -> Sequence[bytes]:
     return () if file is None else file.ids
 
 
-def _drop_misfits(
+def _drop_oversized(
     repository: Repository, part: AeordbBatch, sizes: dict[bytes, int], missing: set[bytes]
 ) -> None:
     """Report files that exceed the free disk space as problems, and skip them."""
