@@ -128,7 +128,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     if context.link.start_time is not None:
         text = "an AeorDB node does not say when its files were written"
         raise ConflictError(f"{text}; take the start_time from this link")
-    followed = await bridge.run(_followed, context)
+    followed = await bridge.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await bridge.run(context.book.acked, context.link.id)
     response, is_listing = await observe(context, followed)
@@ -553,7 +553,7 @@ def _expected(file: _File) -> int:
 # Record and advance
 
 
-def _followed(context: AeordbContext) -> PullProgress:
+def _load_progress(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
     book, link, repository = context.book, context.link, context.repository
     followed = book.followed(link.id)
