@@ -136,7 +136,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
         followed = msgspec.structs.replace(followed, listing=followed.listing + 1)
         # The number is stored before the listing starts and is never reused, because an
         # interrupted listing proves nothing about missing paths.
-        await bridge.run(_follow, context, followed)
+        await bridge.run(_save_progress, context, followed)
     told, problems = merge_changes(response)
     report = Report(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
@@ -152,7 +152,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
         followed = msgspec.structs.replace(
             followed, cursor=response.root_hash, synced_at=context.now_ms
         )
-        await bridge.run(_follow, context, followed)
+        await bridge.run(_save_progress, context, followed)
     return report
 
 
@@ -571,7 +571,7 @@ def _load_progress(context: AeordbContext) -> PullProgress:
     return followed
 
 
-def _follow(context: AeordbContext, followed: PullProgress) -> None:
+def _save_progress(context: AeordbContext, followed: PullProgress) -> None:
     repository = context.repository
     place = msgspec.structs.replace(followed, epoch=repository.epoch, seq=repository.head.seq)
     context.book.follow(context.link.id, place)
@@ -582,7 +582,7 @@ def _see(
 ) -> None:
     # The position of this node's feed is stored first. If this node is restored from an older
     # copy, `_load_progress` then detects that the recorded states are invalid.
-    _follow(context, followed)
+    _save_progress(context, followed)
     context.book.see(context.link.id, seen, followed.listing)
 
 
