@@ -167,7 +167,7 @@ async def _apply_batch(
     await _fetch(context, part)
     await bridge.run(_hash_files, context, part)
     await _adopt_all(context, part)
-    await bridge.run(_see, context, part.seen, followed)
+    await bridge.run(_record_states, context, part.seen, followed)
     report = msgspec.structs.replace(
         report,
         changed=report.changed + part.changed,
@@ -577,7 +577,7 @@ def _save_progress(context: AeordbContext, followed: PullProgress) -> None:
     context.book.follow(context.link.id, place)
 
 
-def _see(
+def _record_states(
     context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: PullProgress
 ) -> None:
     # The position of this node's feed is stored first. If this node is restored from an older
