@@ -71,7 +71,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire.sync import Changes, DiffReply
 
-_OWED = 1_000
+_MAX_RESENT_PATHS = 1_000
 """The maximum number of unapplied paths that a page sends again."""
 LOOK_S: Final = 10.0
 """The maximum time that a peer waits for its response while this node pulls from it."""
@@ -212,7 +212,7 @@ class AeordbPeers:
             )
             filler = _PageFiller(repository, book, link, page)
             # Unapplied changes come first, because they are few and already overdue.
-            for key in book.pending_keys(link, b"", _OWED):
+            for key in book.pending_keys(link, b"", _MAX_RESENT_PATHS):
                 step = Step(cursor, key, found=view.entry(key))
                 if not page.has_room_for(step):
                     break
