@@ -73,7 +73,7 @@ from aeorsync.wire.sync import Changes, DiffReply
 
 _MAX_RESENT_PATHS = 1_000
 """The maximum number of unapplied paths that a page sends again."""
-LOOK_S: Final = 10.0
+PULL_FIRST_TIMEOUT_S: Final = 10.0
 """The maximum time that a peer waits for its response while this node pulls from it."""
 LOOK_AGAIN_S: Final = 2.0
 """Seconds after sending changes until this node checks whether the peer applied them."""
@@ -356,7 +356,7 @@ async def _look(link: Link) -> bool:
     if link.versionless is None or not link.is_active:
         return False
     try:
-        async with asyncio.timeout(LOOK_S):
+        async with asyncio.timeout(PULL_FIRST_TIMEOUT_S):
             await link.wait_for_pull()
     except (TimeoutError, AeorError):
         return False
