@@ -75,7 +75,7 @@ _MAX_RESENT_PATHS = 1_000
 """The maximum number of unapplied paths that a page sends again."""
 PULL_FIRST_TIMEOUT_S: Final = 10.0
 """The maximum time that a peer waits for its response while this node pulls from it."""
-LOOK_AGAIN_S: Final = 2.0
+FOLLOW_UP_PULL_S: Final = 2.0
 """Seconds after sending changes until this node checks whether the peer applied them."""
 _log = get_logger(__name__)
 
@@ -301,7 +301,7 @@ class AeordbPuller:
     def schedule_follow_up(self) -> None:
         """Schedule a pull in `FOLLOW_UP_PULL_S`, to check that the node applied the changes."""
         if self.link is not None:
-            asyncio.get_running_loop().call_later(LOOK_AGAIN_S, self.link.wake)
+            asyncio.get_running_loop().call_later(FOLLOW_UP_PULL_S, self.link.wake)
 
 
 @dataclass(frozen=True, slots=True)
