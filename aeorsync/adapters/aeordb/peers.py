@@ -324,7 +324,7 @@ class AeordbPullers:
             await bridge.run(self.book.ack, token.link, token.turn)
             return await self._puller(known)
         connected = [link for link in links if isinstance(link.versionless, AeordbPeer)]
-        are_seen = await asyncio.gather(*map(_look, connected))
+        are_seen = await asyncio.gather(*map(_pull_first, connected))
         for link, is_seen in zip(connected, are_seen, strict=True):
             peer = link.versionless
             if is_seen and isinstance(peer, AeordbPeer) and peer.root == request.root:
@@ -341,13 +341,13 @@ class AeordbPullers:
         return AeordbPuller(None, is_ready=True, given=given)
 
     async def _puller(self, link: Link) -> AeordbPuller:
-        return AeordbPuller(link, await _look(link), self._given([link.record]))
+        return AeordbPuller(link, await _pull_first(link), self._given([link.record]))
 
     def _given(self, links: Sequence[LinkRecord]) -> PeerScope:
         return self.rights.narrow_scope(scope_of_all(links))
 
 
-async def _look(link: Link) -> bool:
+async def _pull_first(link: Link) -> bool:
     """Pull from a peer; return whether it may get changes now."""
     if not link.record.pushes:
         return False
