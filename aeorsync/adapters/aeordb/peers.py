@@ -333,7 +333,7 @@ class AeordbPullers:
                 await bridge.run(self.book.ack, link.record.id, 0)
                 return await self._puller(link)
         records = [link.record for link in links]
-        records = await bridge.run(_may_be, records, self.book, self.links_book)
+        records = await bridge.run(_possible_aeordb_peers, records, self.book, self.links_book)
         given = self._given(records)
         if await bridge.run(_lives_at, request.host, records):
             _log.info("peer is not told anything until it is known which it is", host=request.host)
@@ -363,7 +363,7 @@ async def _pull_first(link: Link) -> bool:
     return True
 
 
-def _may_be(
+def _possible_aeordb_peers(
     records: Sequence[LinkRecord], book: AeordbPeerBook, links_book: LinkStore
 ) -> list[LinkRecord]:
     """Return the peer connections whose peer may be an AeorDB node. Blocking.
