@@ -335,7 +335,7 @@ class AeordbPullers:
         records = [link.record for link in links]
         records = await bridge.run(_possible_aeordb_peers, records, self.book, self.links_book)
         given = self._given(records)
-        if await bridge.run(_lives_at, request.host, records):
+        if await bridge.run(_any_resolves_to, request.host, records):
             _log.info("peer is not told anything until it is known which it is", host=request.host)
             return AeordbPuller(None, is_ready=False, given=given)
         return AeordbPuller(None, is_ready=True, given=given)
@@ -377,7 +377,7 @@ def _possible_aeordb_peers(
     ]
 
 
-def _lives_at(host: str, records: Sequence[LinkRecord]) -> bool:
+def _any_resolves_to(host: str, records: Sequence[LinkRecord]) -> bool:
     """Return whether any peer's host name resolves to the given IP address. Blocking."""
     for record in records:
         name = urlsplit(record.address).hostname or ""
