@@ -113,7 +113,7 @@ class _ChunksReply(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class HealthProbe:
     """Health and clock of a node."""
 
     health: AeordbHealth
@@ -130,10 +130,10 @@ class AeordbRemote:
         self._connection = connection
         self.address = connection.address
 
-    async def look(self) -> Look:
+    async def look(self) -> HealthProbe:
         """Request the node's health, and read the date of the response."""
         body, date = await self._connection.look("/system/health", deadline_s=PROBE_S)
-        return Look(self._parse(body, AeordbHealth), None if date is None else _millis(date))
+        return HealthProbe(self._parse(body, AeordbHealth), None if date is None else _millis(date))
 
     async def diff(
         self, since: str | None, current: str, paths: Sequence[str] | None = None
