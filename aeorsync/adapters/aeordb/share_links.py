@@ -48,7 +48,7 @@ from aeorsync.runtime import bridge
 
 _FILES: Final = b"/files/"
 _VIEW_FLAGS: Final = frozenset("rl")
-_HAND_IN: Final = frozenset("c")
+_UPLOAD_FLAGS: Final = frozenset("c")
 _UNSET: Final = frozenset("-.")
 routes = Routes()
 
@@ -118,9 +118,9 @@ async def make(call: Call) -> Json[ShareLink]:
     if len(body.paths) != 1:
         raise BadRequestError("a public link shows one path; share the folder that has them all")
     allowed = frozenset(body.permissions or "-r--l---") - _UNSET
-    if allowed != _HAND_IN and not ("r" in allowed and allowed <= _VIEW_FLAGS):
+    if allowed != _UPLOAD_FLAGS and not ("r" in allowed and allowed <= _VIEW_FLAGS):
         raise BadRequestError("a public link is for looking (-r--l---) or handing in (c-------)")
-    link = PublicLinkRequest(path=body.paths[0], hand_in=allowed == _HAND_IN)
+    link = PublicLinkRequest(path=body.paths[0], hand_in=allowed == _UPLOAD_FLAGS)
     request = KeyRequest(expires_in_days=body.expires_in_days, public_link=link)
     base = _origin(body.base_url) or link_base_url(call)
     return await issue_key(
