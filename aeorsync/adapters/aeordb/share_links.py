@@ -126,7 +126,7 @@ async def make(call: Call) -> Json[ShareLink]:
     return await issue_key(
         call,
         request,
-        lambda _, record: json_response(_shown(call.node, base, record), 201, NO_STORE),
+        lambda _, record: json_response(_to_share_link(call.node, base, record), 201, NO_STORE),
     )
 
 
@@ -143,7 +143,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     path = paths.parse(Query.of(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
     told = (record for record in found if not is_hidden(record, call.caller.access))
-    links = [_shown(call.node, link_base_url(call), record) for record in told]
+    links = [_to_share_link(call.node, link_base_url(call), record) for record in told]
     return json_response(ShareLinks(path, links), headers=NO_STORE)
 
 
@@ -182,7 +182,7 @@ def _links_to(node: Node, caller: Caller, path: TreePath | None) -> list[KeyReco
     ]
 
 
-def _shown(node: Node, base: str, record: KeyRecord) -> ShareLink:
+def _to_share_link(node: Node, base: str, record: KeyRecord) -> ShareLink:
     link = record.public_link
     if link is None:
         raise NotFoundError("there is no such link")
