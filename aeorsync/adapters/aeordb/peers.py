@@ -45,7 +45,7 @@ from aeorsync.adapters.aeordb.states import (
     absolute_target,
     is_private,
     parse_token,
-    print_token,
+    format_token,
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage
@@ -185,7 +185,7 @@ class AeordbPeers:
         reader_filter = msgspec.structs.replace(request.reader_filter, given=puller.given)
         if not puller.is_ready:
             head = self._repository.head
-            root = since or print_token(0, 0, start(self._repository, head))
+            root = since or format_token(0, 0, start(self._repository, head))
             return DiffReply(root_hash=root, changes=Changes())
         if puller.link is None:
             wanted = msgspec.structs.replace(reader_filter.wanted, excluded=PRIVATE)
@@ -224,12 +224,12 @@ class AeordbPeers:
                 cursor = step.cursor
                 filler.add(step)
             turn = filler.note(self._wall.now_ms())
-        next_token = print_token(link, turn, cursor, mark)
+        next_token = format_token(link, turn, cursor, mark)
         return page.reply(next_token, more=not is_done(cursor, head), full=False)
 
 
 def _plain(since: str | None) -> str | None:
-    """Return the cursor in a token of `print_token`; any other text unchanged."""
+    """Return the cursor in a token of `format_token`; any other text unchanged."""
     token = None if since is None else parse_token(since)
     return since if token is None else token.since
 

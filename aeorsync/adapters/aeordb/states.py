@@ -150,7 +150,7 @@ def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
 # An AeorDB node gets this token in place of a root. It sends the token back, which identifies it.
 
 
-def print_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
+def format_token(link: int, turn: int, cursor: Cursor, given: str = "") -> str:
     """Encode a peer connection ID, response number and cursor as a hex token."""
     tag = _MARKED_TAG if given else _TAG
     return (tag + _FIXED.pack(link, turn)).hex() + given + format_hex(cursor)

@@ -14,7 +14,7 @@ from aeorsync.adapters.aeordb.states import (
     is_private,
     link_mark,
     parse_token,
-    print_token,
+    format_token,
     recognise,
     union,
 )
@@ -53,12 +53,12 @@ def test_what_is_an_aeordb_nodes_own_is_known(path: str, *, expected: bool) -> N
 )
 def test_a_token_comes_back_as_it_was_printed(link: int, turn: int, seq: int, mark: str) -> None:
     cursor = Cursor(7, seq)
-    token = parse_token(print_token(link, turn, cursor, mark))
+    token = parse_token(format_token(link, turn, cursor, mark))
     assert token == (link, turn, format_hex(cursor), mark)
 
 
 @pytest.mark.parametrize(
-    "text", ["", "ab" * 32, format_hex(Cursor(1, 2)), print_token(1, 1, Cursor(1, 2))[:-2]]
+    "text", ["", "ab" * 32, format_hex(Cursor(1, 2)), format_token(1, 1, Cursor(1, 2))[:-2]]
 )
 def test_nothing_else_is_a_token(text: str) -> None:
     assert parse_token(text) is None

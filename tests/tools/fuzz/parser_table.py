@@ -935,7 +935,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "AeorDB token",
         lambda data: cursor_or_refusal(states.parse_token(text(data))),
-        [raw(states.print_token(5, 6, cursors.Cursor(1, 2)))],
+        [raw(states.format_token(5, 6, cursors.Cursor(1, 2)))],
         ("adapters.aeordb.states:parse_token",),
     ),
     Parser(
