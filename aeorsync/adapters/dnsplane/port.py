@@ -173,7 +173,7 @@ class Session:
             first = None
         if not isinstance(first, wire.Auth):
             raise BadRequestError("auth required")
-        if is_right(first.token, secret()):
+        if token_matches(first.token, secret()):
             await self._send(wire.encode(wire.AuthOk()))
             return True
         _log.warning("wrong token at the cluster port", caller=self.caller)
@@ -201,7 +201,7 @@ class Session:
             await self.writer.drain()
 
 
-def is_right(token: str, secret: str) -> bool:
+def token_matches(token: str, secret: str) -> bool:
     """Whether a token matches a secret. An empty secret never matches."""
     return bool(secret) and hmac.compare_digest(token.encode(), secret.encode())
 
@@ -223,7 +223,7 @@ class Admin:
         """Apply the settings in a message, or reject the message."""
         if not self._given.admin_token:
             return AdminFail("remote admin disabled (empty cluster_admin_token)")
-        if not is_right(change.admin_token, self._given.admin_token):
+        if not token_matches(change.admin_token, self._given.admin_token):
             _log.warning("wrong admin token at the cluster port")
             return AdminFail("invalid admin token")
         try:

@@ -7,14 +7,14 @@ import pytest
 
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane import port
-from aeorsync.adapters.dnsplane.port import Session, is_right
+from aeorsync.adapters.dnsplane.port import Session, token_matches
 from aeorsync.api.state.caller_limits import Budget
 
 
 def test_an_empty_secret_is_known_to_nobody() -> None:
-    assert not is_right("", "")
-    assert is_right("sésame", "sésame")
-    assert not is_right("sesam", "sesame")
+    assert not token_matches("", "")
+    assert token_matches("sésame", "sésame")
+    assert not token_matches("sesam", "sesame")
 
 
 def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]) -> None:
