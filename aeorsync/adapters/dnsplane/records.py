@@ -52,7 +52,7 @@ _LONGEST: Final = 200
 """The maximum number of characters that a record's name and type take in a file name."""
 _UNUSUAL: Final = re.compile(r"[^a-zA-Z0-9.-]+")
 """Characters that are replaced in file names, because some systems cannot store them."""
-_FACTS: Final = ("name", "type", "value")
+_IDENTITY_FIELDS: Final = ("name", "type", "value")
 MAX_SENDERS: Final = 1_000
 MAX_NAME: Final = 200
 """The maximum length of a node ID."""
@@ -85,7 +85,7 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
         raise BadRequestError(f"a record is not a JSON object: {error}") from error
     if len(plain) > MAX_RECORD:
         raise BadRequestError(f"a record has at most {MAX_RECORD} bytes; one has {len(plain)}")
-    facts = [fields.get(fact) for fact in _FACTS]
+    facts = [fields.get(fact) for fact in _IDENTITY_FIELDS]
     identity = plain if facts[-1] is None else msgspec.json.encode(facts)
     words = [_UNUSUAL.sub("_", one).strip("._") for one in facts[:2] if isinstance(one, str)]
     start = "-".join(word for word in words if word)[:_LONGEST] or "record"
