@@ -170,7 +170,7 @@ def take_snapshot(
         held = list(files.read(view))
         known = {record.identity: record for record in reversed(held)}
         edits: list[Edit] = [
-            _writing(repository, *_place(view, known.get(identity), name), plain, at_s)
+            _writing(repository, *_target_path(view, known.get(identity), name), plain, at_s)
             for identity, (plain, name) in sent.items()
             if identity not in known or _is_replaced(known[identity], plain, mark, at_s)
         ]
@@ -190,7 +190,7 @@ def _is_replaced(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -
     return known.text != plain and not is_stale
 
 
-def _place(view: View, known: RecordFile | None, name: str) -> tuple[TreePath, Vector]:
+def _target_path(view: View, known: RecordFile | None, name: str) -> tuple[TreePath, Vector]:
     """Return the path for a record, and the versions that it replaces there."""
     if known is not None:
         return known.path, _seen(known)
