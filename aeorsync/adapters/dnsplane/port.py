@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane.messages import AdminChange, AdminFail, AdminOk
-from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, take_snapshot
+from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, import_snapshot
 from aeorsync.api.state.caller_limits import Budget
 from aeorsync.api.state.node import Node
 from aeorsync.config.settings import Settings
@@ -120,7 +120,7 @@ class ClusterPort:
                 return
             records = snapshot.records or ()
             at_s = snapshot.timestamp_unix
-            changed = take_snapshot(self._files, sender, records, at_s)
+            changed = import_snapshot(self._files, sender, records, at_s)
             self._senders.note(snapshot)
         except AeorError as error:
             _log.warning("records not taken", sender=sender, reason=error.message)

@@ -151,7 +151,7 @@ def last_change(view: View) -> int:
     return hlc.wall_ms(max(one.stamp for entry in entries for one in entry.versions)) // 1000
 
 
-def take_snapshot(
+def import_snapshot(
     files: RecordFiles, node_id: str, records: Sequence[msgspec.Raw], at_s: int | None
 ) -> int:
     """Write a node's records, and delete records that it wrote earlier and no longer has.

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from aeorsync.adapters.dnsplane.messages import Snapshot
-from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, Senders, take_snapshot
+from aeorsync.adapters.dnsplane.records import FOLDER, RecordFiles, Senders, import_snapshot
 from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes import operations
@@ -28,7 +28,7 @@ def repository() -> Iterator[Repository]:
 
 
 def take(repository: Repository, sender: str, *records: bytes) -> int:
-    return take_snapshot(
+    return import_snapshot(
         RecordFiles(repository), sender, [msgspec.Raw(one) for one in records], None
     )
 
@@ -174,7 +174,7 @@ def test_of_two_files_with_one_record_that_which_is_changed_is_sent(
 
 @pytest.mark.parametrize("at_s", [0, -62_135_596_800])
 def test_a_snapshot_without_a_real_time_is_dated_now(repository: Repository, at_s: int) -> None:
-    take_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
+    import_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     assert entry_at(repository, path).versions[0].mtime > 0
 
@@ -200,5 +200,5 @@ def test_a_snapshot_from_before_an_edit_does_not_undo_it() -> None:
         clock.now += 60_000
         put(repository, "/dnsrecords/mine.json", LONGER)
         for at_s, wanted in ((then, LONGER), (then + 120, A)):
-            take_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
+            import_snapshot(RecordFiles(repository), "x", [msgspec.Raw(A)], at_s)
             assert held(repository) == [wanted]
