@@ -10,7 +10,7 @@ from msgspec import Meta
 
 from aeorsync.wire.limits import MAX_FILTERS
 
-_MOST = Meta(max_length=MAX_FILTERS)
+_MAX_ITEMS = Meta(max_length=MAX_FILTERS)
 
 
 class Subscription(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -66,10 +66,10 @@ class ClusterNodeTerms(
     verify_tls: bool = True
     authorization: Credentials | str | None = None
     retain_authorization: bool = False
-    revoked_certificates: Annotated[list[str], _MOST] = []
+    revoked_certificates: Annotated[list[str], _MAX_ITEMS] = []
     shard: int | str | None = None
     start_time: str | int | None = None
-    subscriptions: Annotated[list[Subscription], _MOST] | None = None
+    subscriptions: Annotated[list[Subscription], _MAX_ITEMS] | None = None
 
 
 class AddNode(ClusterNodeTerms, frozen=True, tag_field="operation", tag="add_node"):
@@ -109,7 +109,7 @@ class ConfigureCluster(_Order, frozen=True, tag="configure_cluster"):
         connections: The nodes to connect to.
     """
 
-    connections: Annotated[list[ClusterNodeTerms], _MOST]
+    connections: Annotated[list[ClusterNodeTerms], _MAX_ITEMS]
 
 
 class Route(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -131,7 +131,7 @@ class SetRoutes(_Order, frozen=True, tag="cluster_set_routes"):
         routes: The nodes' addresses: URLs such as ``wss://host:6830``, or hosts and ports.
     """
 
-    routes: Annotated[list[str | Route], _MOST]
+    routes: Annotated[list[str | Route], _MAX_ITEMS]
 
 
 class GetRoutes(_Order, frozen=True, tag="cluster_get_routes"):
@@ -145,7 +145,7 @@ class DeleteRoutes(_Order, frozen=True, tag="cluster_delete_routes"):
         routes: See `SetRoutes`.
     """
 
-    routes: Annotated[list[str | Route], _MOST]
+    routes: Annotated[list[str | Route], _MAX_ITEMS]
 
 
 Operation = (
