@@ -62,7 +62,7 @@ Work = Callable[[Call, Any], Awaitable[object]]
 AnyRoute: TypeAlias = str | Route
 
 _MAX_BODY: Final = 1 << 20
-_LOOKED_AT: Final = 1000
+_RECENT_CHANGES: Final = 1000
 """The number of recent changes searched for each node's latest change."""
 _PORTS: Final = {"http": 80, "https": 443}
 _SOCKETS: Final = {"http": "ws", "https": "wss"}
@@ -260,7 +260,7 @@ def _last_written(repository: Repository) -> dict[int, int]:
     """Return when the last change that came from each node was written, by node id. Blocking."""
     found: dict[int, int] = {}
     with repository.view() as view:
-        for change in repository.changes(max(0, view.head.seq - _LOOKED_AT), _LOOKED_AT):
+        for change in repository.changes(max(0, view.head.seq - _RECENT_CHANGES), _RECENT_CHANGES):
             if change.via and (entry := view.entry(change.key)) is not None:
                 found[change.via] = max(wall_ms(one.stamp) for one in entry.versions)
     return found
