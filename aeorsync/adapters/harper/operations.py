@@ -66,12 +66,12 @@ _RECENT_CHANGES: Final = 1000
 """The number of recent changes searched for each node's latest change."""
 _PORTS: Final = {"http": 80, "https": 443}
 _SOCKETS: Final = {"http": "ws", "https": "wss"}
-_WAYS: Final = {
+_DIRECTION_BY_FLAGS: Final = {
     (True, True): Direction.BOTH,
     (True, False): Direction.PULL,
     (False, True): Direction.PUSH,
 }
-_NAMES: Final = {way: flags for flags, way in _WAYS.items()}
+_NAMES: Final = {way: flags for flags, way in _DIRECTION_BY_FLAGS.items()}
 _WILD: Final = frozenset("*?[]{}!\\/")
 _BELOW: Final = "/**"
 routes = Routes()
@@ -431,7 +431,7 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
     """
     if subscriptions is None:
         return PeerTerms(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
-    ways = {_WAYS.get((one.subscribe, one.publish)) for one in subscriptions}
+    ways = {_DIRECTION_BY_FLAGS.get((one.subscribe, one.publish)) for one in subscriptions}
     if not ways or None in ways:
         raise BadRequestError(
             "each subscription needs subscribe, publish or both; leave subscriptions out for"
