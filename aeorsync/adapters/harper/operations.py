@@ -92,7 +92,7 @@ async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
     link = None if known is None else link_to(call.node, known)
     terms = PeerTerms()
     if link is None or order.subscriptions is not None:
-        before = None if link is None else of_link(link.sync_paths, link.direction)
+        before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
         wanted = order.subscriptions
         terms = to_terms(None if wanted is None else merged(before, wanted))
     await _connect(call, order, terms)
@@ -227,7 +227,7 @@ def _connection(
     sums: Mapping[tuple[int, str], CycleSums],
     written: Mapping[int, int],
 ) -> ClusterConnection:
-    shown = of_link(peer.sync_paths, peer.direction)
+    shown = to_subscriptions(peer.sync_paths, peer.direction)
     sent, received = (sums.get((peer.node_id, way), CycleSums()) for way in ("push", "pull"))
     return ClusterConnection(
         replicateByDefault=shown is None,
@@ -446,7 +446,7 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
     return PeerTerms(sync_paths=[*map(_glob, subscriptions)], direction=way.value)
 
 
-def of_link(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subscription] | None:
+def to_subscriptions(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subscription] | None:
     """Convert a peer connection to subscriptions. None means everything, in both directions."""
     subscribe, publish = _NAMES[direction]
     if sync_paths is None:

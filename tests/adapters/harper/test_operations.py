@@ -12,7 +12,7 @@ from aeorsync.adapters.harper.operations import (
     delete_routes,
     get_routes,
     merged,
-    of_link,
+    to_subscriptions,
     to_terms,
 )
 from aeorsync.cluster.peers.records import Direction
@@ -30,13 +30,13 @@ def test_a_table_is_a_folder(*, subscribe: bool, publish: bool, direction: str) 
     wish = replace(DOCS, subscribe=subscribe, publish=publish)
     terms = to_terms([wish])
     assert (terms.sync_paths, terms.direction) == (["/dev/docs/**"], direction)
-    assert of_link(["/dev/docs/**"], Direction(direction)) == [wish]
+    assert to_subscriptions(["/dev/docs/**"], Direction(direction)) == [wish]
 
 
 def test_without_subscriptions_everything_is_exchanged() -> None:
     terms = to_terms(None)
     assert (terms.sync_paths, terms.excludes, terms.direction) == (None, None, "both")
-    assert of_link(None, Direction.BOTH) is None
+    assert to_subscriptions(None, Direction.BOTH) is None
 
 
 @pytest.mark.parametrize(
