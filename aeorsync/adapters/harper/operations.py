@@ -94,7 +94,7 @@ async def update_node(call: Call, order: ClusterNodeTerms) -> Done:
     if link is None or order.subscriptions is not None:
         before = None if link is None else to_subscriptions(link.sync_paths, link.direction)
         wanted = order.subscriptions
-        terms = to_terms(None if wanted is None else merged(before, wanted))
+        terms = to_terms(None if wanted is None else merge_subscriptions(before, wanted))
     await _connect(call, order, terms)
     return Done(f"Successfully updated '{_name(order)}'")
 
@@ -456,7 +456,7 @@ def to_subscriptions(sync_paths: Sequence[str] | None, direction: Direction) -> 
     return [_read(glob, subscribe, publish) for glob in sync_paths]
 
 
-def merged(
+def merge_subscriptions(
     before: Iterable[Subscription] | None, updates: Iterable[Subscription]
 ) -> list[Subscription]:
     """Merge subscriptions. A new subscription replaces an old one for the same folder."""

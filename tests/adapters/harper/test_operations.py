@@ -11,7 +11,7 @@ from aeorsync.adapters.harper.bodies import DeleteRoutes, GetRoutes, Subscriptio
 from aeorsync.adapters.harper.operations import (
     delete_routes,
     get_routes,
-    merged,
+    merge_subscriptions,
     to_subscriptions,
     to_terms,
 )
@@ -56,11 +56,11 @@ def test_what_a_link_cannot_do_is_refused_not_guessed(wishes: list[Subscription]
 
 
 def test_an_update_leaves_other_folders_as_they_were() -> None:
-    assert merged([DOCS, IMAGES], [replace(DOCS, publish=False)]) == [
+    assert merge_subscriptions([DOCS, IMAGES], [replace(DOCS, publish=False)]) == [
         replace(DOCS, publish=False),
         IMAGES,
     ]
-    assert merged(None, [DOCS]) == [DOCS]
+    assert merge_subscriptions(None, [DOCS]) == [DOCS]
 
 
 async def test_a_route_without_a_port_is_deleted_as_it_is_shown() -> None:
