@@ -114,7 +114,9 @@ class AeordbBatch:
 
     # States that the peer has, by key; None if it has nothing there.
     seen: dict[bytes, KnownState | None] = field(default_factory=dict)
-    new_changes: list[ReportedState] = field(default_factory=list)  # changes that clients made on the peer
+    new_changes: list[ReportedState] = field(
+        default_factory=list
+    )  # changes that clients made on the peer
     # The chunks of the files among these, by key.
     ids: dict[bytes, "_File"] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
@@ -336,7 +338,9 @@ def make_batch(
     with context.repository.view() as view:
         for key, (told, path) in keyed.items():
             try:
-                _classify_change(context, view, part, (key, path, told), had.get(key), given.get(key, []))
+                _classify_change(
+                    context, view, part, (key, path, told), had.get(key), given.get(key, [])
+                )
             except AeorError as error:
                 part.problems.append(_problem(told.path, error))
     return part
@@ -430,7 +434,9 @@ def _read_file(item: AeordbFile) -> _File:
     return _File([parse_hash(text) for text in item.chunk_hashes], item.size)
 
 
-def _local_states(repository: Repository, view: View, finding: ReportedState, size: int) -> Iterator[KnownState]:
+def _local_states(
+    repository: Repository, view: View, finding: ReportedState, size: int
+) -> Iterator[KnownState]:
     """Yield the states of this node's versions that may be equal to the reported one."""
     entry = view.entry(to_key(finding.path))
     for version in entry.versions if entry is not None else ():
@@ -451,7 +457,9 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
     sizes = {name: _expected(file) for file in part.ids.values() for name in file.ids}
     missing = await bridge.run(context.repository.store.touch, sizes)
     await bridge.run(_drop_oversized, context.repository, part, sizes, missing)
-    missing.intersection_update(name for finding in part.new_changes for name in _ids(part, finding))
+    missing.intersection_update(
+        name for finding in part.new_changes for name in _ids(part, finding)
+    )
     wanted = ((name, size) for name, size in sizes.items() if name in missing)
     for batch in batches(wanted, BATCH_BYTES, BATCH_IDS):
         chunks = await context.remote.chunks(batch)

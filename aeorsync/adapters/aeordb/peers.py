@@ -43,9 +43,9 @@ from aeorsync.adapters.aeordb.states import (
     PRIVATE,
     KnownState,
     absolute_target,
+    format_token,
     is_private,
     parse_token,
-    format_token,
     union,
 )
 from aeorsync.api.cluster.diff import DiffPage

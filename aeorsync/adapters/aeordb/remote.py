@@ -133,7 +133,9 @@ class AeordbRemote:
     async def look(self) -> HealthProbe:
         """Request the node's health, and read the date of the response."""
         body, date = await self._connection.look("/system/health", deadline_s=PROBE_S)
-        return HealthProbe(self._parse(body, AeordbHealth), None if date is None else _millis(date))
+        return HealthProbe(
+            self._parse(body, AeordbHealth), None if date is None else _millis(date)
+        )
 
     async def diff(
         self, since: str | None, current: str, paths: Sequence[str] | None = None

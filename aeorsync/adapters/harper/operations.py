@@ -446,14 +446,16 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
     return PeerTerms(sync_paths=[*map(_glob, subscriptions)], direction=way.value)
 
 
-def to_subscriptions(sync_paths: Sequence[str] | None, direction: Direction) -> list[Subscription] | None:
+def to_subscriptions(
+    sync_paths: Sequence[str] | None, direction: Direction
+) -> list[Subscription] | None:
     """Convert a peer connection to subscriptions. None means everything, in both directions."""
     subscribe, publish = _NAMES[direction]
     if sync_paths is None:
         if direction is Direction.BOTH:
             return None
         return [Subscription(path=_BELOW, subscribe=subscribe, publish=publish)]
-    return [_read(glob, subscribe, publish) for glob in sync_paths]
+    return [_glob_to_subscription(glob, subscribe, publish) for glob in sync_paths]
 
 
 def merge_subscriptions(
@@ -476,7 +478,7 @@ def _glob(one: Subscription) -> str:
     return f"/{names[0]}/{names[1]}{_BELOW}"
 
 
-def _read(glob: str, subscribe: bool, publish: bool) -> Subscription:  # noqa: FBT001
+def _glob_to_subscription(glob: str, subscribe: bool, publish: bool) -> Subscription:  # noqa: FBT001
     names = glob.removesuffix(_BELOW).split("/")
     if glob.endswith(_BELOW) and len(names) == 3 and _WILD.isdisjoint("".join(names)):  # noqa: PLR2004
         _, database, table = names

@@ -11,10 +11,10 @@ from aeorsync.adapters.aeordb.states import (
     KnownState,
     absolute_target,
     cut,
+    format_token,
     is_private,
     link_mark,
     parse_token,
-    format_token,
     recognise,
     union,
 )
