@@ -40,7 +40,7 @@ ACKS: Final = join(SYSTEM, "acks")
 JOINING: Final = DOUBT
 """Local record of a node that has joined a cluster and does not vote yet."""
 REMOVED: Final = Note("members", "removed", FLAG)
-"""Local record of a node that was removed from its cluster, and has been told so."""
+"""Local record that this node has been notified of its removal from the cluster."""
 _LEFT: Final = Note("members", "left", packed(list[int]))
 """Local record of the members of a cluster that this node has left."""
 _NAME: Final = re.compile(r"[1-9][0-9]{0,18}\.json\Z", re.ASCII)
@@ -69,13 +69,13 @@ class Membership(msgspec.Struct, frozen=True):
 
 
 class Members:
-    """The members and acknowledgements in the present tree. Blocking; safe from any thread."""
+    """The members and acknowledgements in the current tree. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
 
     def all(self) -> dict[int, Membership]:
-        """Return all members by node id, in this order, removed ones included."""
+        """Return all members, including removed members, keyed and sorted by node id."""
         children = self._children()
         read = (self._membership(child) for child in children)
         left = self._left(children)
@@ -95,7 +95,7 @@ class Members:
         self._repository.commit(operation).result()
 
     def _meet(self, node_ids: Collection[int]) -> None:
-        """Prepare the records of members that were left for an exchange with some nodes."""
+        """Prepare the records of former members for an exchange with the given nodes."""
         if self.left().isdisjoint(node_ids):
             self._rewrite(_LEFT.read(self._repository) or (), left=True)
         else:
@@ -103,13 +103,13 @@ class Members:
             _LEFT.remove(self._repository)
 
     def restore_if_met(self, linked: Collection[int]) -> None:
-        """Let marked members count again if this node is one of them, or is linked to one."""
+        """Restore members marked as left if this node is one of them or connected to one."""
         marked = _marked(self._children())
         if not marked.isdisjoint((*linked, self._repository.head.node)):
             self._rewrite(marked, left=False)
 
     def _rewrite(self, node_ids: Collection[int], *, left: bool) -> None:
-        """Mark the records of members as left, or unmark them; a removal stays as it is."""
+        """Set or clear the ``left`` mark of member records. Removals are not changed."""
         states = {node: self._store(_Record(node, left=left)) for node in node_ids}
 
         def operation(draft: Draft) -> None:
@@ -122,10 +122,10 @@ class Members:
             self._repository.commit(operation).result()
 
     def rejoin(self, left: Collection[int] = (), *, through: int | None = None) -> None:
-        """Prepare for joining a cluster ``through`` one of its nodes.
+        """Prepare to join a cluster ``through`` one of its nodes.
 
-        The members that `leave` has put aside count again if that node is one of them. ``left``
-        are those that the cluster has put aside; they do not count.
+        The members that `leave` has excluded are restored if that node is one of them. ``left``
+        lists the members that the cluster has excluded, and those are ignored.
         """
         if through is not None:
             self._meet([through])
@@ -135,10 +135,10 @@ class Members:
             _LEFT.remove(self._repository)
 
     def leave(self) -> None:
-        """Ignore all present members but this node from now on; durable on return.
+        """Ignore all current members except this node from now on; durable on return.
 
-        A local record has this, not the cluster's records. So no node takes them for removed if
-        the nodes meet again.
+        This is stored in a local record, not in the cluster's records, so no node treats those
+        members as removed if the nodes reconnect.
         """
         others = self.all().keys() - {self._repository.head.node} | self.left()
         _LEFT.write(self._repository, sorted(others))
@@ -157,12 +157,12 @@ class Members:
             return list(view.children(MEMBERS, system=True))
 
     def gone(self) -> frozenset[int]:
-        """Return the ids of the nodes that were removed, and of those that this one has left."""
+        """Return the ids of removed nodes and of the members of clusters that were left."""
         removed = (one.node_id for one in self.all().values() if one.is_removed)
         return self.left().union(removed)
 
     def remove(self, node_id: int, by: Intent = OURS) -> None:
-        """Remove a node for ever; durable on return."""
+        """Remove a node permanently; durable on return."""
         state = self._store(_Record(node_id, removed=True))
         self._repository.commit(lambda draft: put_file(draft, _path(node_id), state), by).result()
 
@@ -182,7 +182,7 @@ class Members:
         return FileState(content, "application/json")
 
     def _membership(self, child: Child) -> Membership | None:
-        # A peer may write any file to this folder; only names like ours are records.
+        # A peer may write any file to this folder, so only valid record names are accepted.
         if child.entry is None or not _NAME.match(name(child.path)):
             return None
         node_id = int(name(child.path).removesuffix(".json"))
@@ -191,10 +191,11 @@ class Members:
         return Membership(node_id, joined_at, min(removals, default=None))
 
     def _is_removal(self, version: Version, node_id: int) -> bool:
-        """Whether a version of a record says that its node was removed.
+        """Whether a version of a record marks its node as removed.
 
-        There are only three possible contents, so mostly the hash tells. Reading the bytes could
-        fail on a damaged chunk, which could not be fetched: without the members, no peer is known.
+        There are only three possible contents, so the hash is usually sufficient. Reading the
+        content could fail on a damaged chunk. That chunk could not be fetched, because no peer is
+        known without the member list.
         """
         for record in (
             _Record(node_id),
@@ -211,7 +212,7 @@ class Members:
 
     def _ack(self, child: Child) -> Ack | None:
         if child.version is None or child.entry is None or len(child.entry.versions) > 1:
-            # A restored database has written another one, so neither can be relied on.
+            # A restored database has written a second version, so neither is reliable.
             return None
         data = read_record(self._repository, child.version.content, bytes, _MAX_ACK)
         try:

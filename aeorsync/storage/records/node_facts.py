@@ -32,25 +32,25 @@ from aeorsync.storage.tree.views import Child
 
 NODES: Final = join(SYSTEM, "nodes")
 MAX_ADDRESSES: Final = 6
-"""Most addresses of a node that are kept."""
+"""Maximum number of addresses stored per node."""
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})\.json\Z", re.ASCII)
 
 
 class NodeFacts(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a node says about itself."""
+    """The metadata that a node publishes about itself."""
 
     name: str
     addresses: tuple[str, ...] = ()  # base URLs at which others reach it, the best first
     version: str = ""
-    zone: str | None = None  # where it stands, in a word of its owner; None if nobody said
+    zone: str | None = None  # user-defined location; None if unset
     topology: Topology = Topology.EXPLICIT
-    linked: tuple[int, ...] = ()  # ids of nodes to which somebody has ever linked it
-    # Ids of nodes to which it has a link with a filter or of one direction.
+    linked: tuple[int, ...] = ()  # ids of nodes it was ever explicitly connected to
+    # Ids of nodes to which it has a filtered or one-way peer connection.
     limited: tuple[int, ...] = ()
 
 
 class _Record(msgspec.Struct, frozen=True):
-    """A stored record, as any peer may have written it."""
+    """A stored record, which is untrusted input from a peer."""
 
     name: str
     addresses: list[str] = []
@@ -62,9 +62,9 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 def parse_facts(data: bytes) -> NodeFacts:
-    """Return the facts in a record, without addresses that are none.
+    """Parse the metadata in a record, dropping invalid addresses.
 
-    Raises `BadRequestError` if it cannot be read, or holds a text that could not be shown.
+    Raises `BadRequestError` if the record is unreadable or contains text that cannot be displayed.
     """
     try:
         record = msgspec.json.decode(data, type=_Record)
@@ -85,14 +85,14 @@ def parse_facts(data: bytes) -> NodeFacts:
 
 
 class _Told(NamedTuple):
-    """What the records say: the facts by node id, and the members that were not removed."""
+    """The stored metadata by node id, and the members that were not removed."""
 
     facts: Mapping[int, NodeFacts]
     members: frozenset[int]
 
 
 class _Known(NamedTuple):
-    """What `NodeFactsBook` answers, and from what it was made."""
+    """The cached results of `NodeFactsBook`, with the inputs they were computed from."""
 
     told: _Told
     own: NodeFacts | None
@@ -101,7 +101,7 @@ class _Known(NamedTuple):
 
 
 class NodeFactsBook:
-    """The facts about all nodes that were ever heard of. Blocking; safe from any thread."""
+    """The metadata of all nodes that were ever known. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, own: NodeFacts | None = None) -> None:
         """Read the facts from a repository, and follow its changes.
@@ -118,7 +118,7 @@ class NodeFactsBook:
         self.own = own  # the facts about this node; None if it says none
         self.is_told = own is None  # whether the other nodes can know them
         if own is not None and (before := self._told.now().facts.get(self._node_id)):
-            # Who has once joined a mesh need not do so again.
+            # A node that has already joined a mesh does not need to join again.
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
             self.own = msgspec.structs.replace(
                 own,
@@ -129,7 +129,7 @@ class NodeFactsBook:
             )
 
     def amend(self, **changes: object) -> None:
-        """Change facts about this node, if it says any; `tell` makes them known."""
+        """Update this node's metadata, if it has any. `tell` publishes the change."""
         if self.own is None or all(getattr(self.own, key) == changes[key] for key in changes):
             return
         self.own = msgspec.structs.replace(self.own, **changes)
@@ -155,13 +155,13 @@ class NodeFactsBook:
         return self._now().facts
 
     def names(self) -> Mapping[int, str]:
-        """Return the names by node id, no two of members alike: see `core.labels.unique_names`."""
+        """Return the names by node id, unique among members; see `core.labels.unique_names`."""
         return self._now().names
 
     def tell(self) -> None:
-        """Write the record of this node, unless it says the same already; durable on return.
+        """Write this node's record unless it is up to date; durable on return.
 
-        Without room on the disk nothing is written; the next call tries again.
+        If the disk is full, nothing is written and the next call retries.
         """
         facts = self.own
         if facts is None:
@@ -174,7 +174,7 @@ class NodeFactsBook:
             self.is_told = facts is self.own
 
     def _now(self) -> _Known:
-        """Return what all nodes say; this one may have said something that it has not told yet."""
+        """Return the metadata of all nodes, including this node's unpublished changes."""
         told, own, known = self._told.now(), self.own, self._known
         if known is None or known.told is not told or known.own is not own:
             facts = dict(told.facts) if own is None else {**told.facts, self._node_id: own}
@@ -185,7 +185,7 @@ class NodeFactsBook:
     def _read_all(self) -> _Told:
         with self._repository.view() as view:
             read = map(self._read, view.children(NODES, system=True))
-            # Those whose records are the oldest first: they keep their names as they are.
+            # Oldest records first, so that those nodes keep their names unchanged.
             found = sorted(filter(None, read), key=itemgetter(0, 1))
         members = Members(self._repository).all().values()
         here = frozenset(one.node_id for one in members if not one.is_removed)
@@ -201,14 +201,14 @@ class NodeFactsBook:
 
 
 def _names(facts: Mapping[int, NodeFacts], here: AbstractSet[int]) -> Mapping[int, str]:
-    """Return the names of all nodes; those of the members ``here`` are told apart."""
-    # Who is gone keeps its name, and leaves it to others as well.
+    """Return the names of all nodes, with unique names for the members in ``here``."""
+    # A former member keeps its name, but other nodes may use that name too.
     gone = {one: fact.name for one, fact in facts.items() if one not in here}
     return gone | unique_names((one, fact.name) for one, fact in facts.items() if one in here)
 
 
 def _addresses(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return the first `MAX_ADDRESSES` that are addresses, each once."""
+    """Return the first `MAX_ADDRESSES` distinct valid addresses."""
     found: dict[str, None] = {}
     for text in texts:
         with suppress(BadRequestError):

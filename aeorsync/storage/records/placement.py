@@ -1,10 +1,10 @@
-"""Knows on which nodes the content of a file belongs.
+"""Determines which nodes store the content of a file.
 
-Everywhere, unless a folder limits its copies (`core.policies`). Then a map says which nodes are
-the *holders* of a path: a pure function of the records of members, facts, roles and policies, so
-that all nodes find the same ones without asking each other (`core.placement`). Only nodes of the
-mesh are holders; the others take everything, as if there were no limit. A node that is leaving
-keeps nothing for the cluster.
+All nodes store it, unless a folder limits its copies (`core.policies`). In that case a map assigns
+the *holders* of each path. The map is a pure function of the member, node metadata, role and
+policy records, so all nodes compute the same holders without communicating (`core.placement`).
+Only mesh nodes are holders. Other nodes fetch everything, as if there were no limit. A node that
+is leaving stores nothing for the cluster.
 """
 
 from collections.abc import Mapping
@@ -27,27 +27,27 @@ from aeorsync.storage.tree.snapshot_records import key_of_path
 from aeorsync.storage.tree.views import is_system_key
 
 _OWED: Final = Note("placement", "owed", RAW)
-"""Local record of a node that lacks content which it should have taken with an entry."""
+"""Local record that this node lacks content it should have fetched with an entry."""
 _WHOLE: Final = Note("placement", "whole", TEXT)
 """Local record of a node that does not keep everything: `Placement.whole_as`."""
 _DIGITS: Final = 16
 _NOBODY: Final = frozenset[int]()
 Rule: TypeAlias = tuple[int | None, tuple[str, ...]]
-"""How many nodes keep the files of a folder, None for all, and in which zones; none for any."""
+"""A folder's number of copies (None for all nodes) and its zones (empty for any zone)."""
 EVERYWHERE: Final[Rule] = (None, ())
-"""All nodes keep them."""
+"""The rule under which all nodes store the files."""
 
 
 class Share(NamedTuple):
-    """A part of the files that the same nodes keep."""
+    """A set of files that have the same holders."""
 
     copies: int | None  # how many nodes keep them; None for all that may
-    zones: tuple[str, ...]  # zones in which these nodes stand; empty for any
+    zones: tuple[str, ...]  # zones of these nodes; empty for any
     partition: int
 
 
 class Placement:
-    """Which nodes hold which files. Blocking; safe from any thread."""
+    """Maps files to the nodes that hold them. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, policies: Policies) -> None:
         self._repository = repository
@@ -56,14 +56,15 @@ class Placement:
         self._members = Members(repository)
         self._facts = NodeFactsBook(repository)
         self.roles = Roles(repository)
-        # Nodes that have been away for so long that others keep their copies now.
+        # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NOBODY
         self._owed = _OWED.read(repository)
         self.has_lost = MISSING.read(repository) is not None  # see `Keeping`
         if self.has_lost:
             self.owe()
-        # `digest` when this node last had all content that belongs on it; empty if that is
-        # everything. Another text once the placement has changed and any was left out since.
+        # The `digest` from when this node last had all its assigned content; empty if that was all
+        # content. It is set to a different value once the placement has changed and content was
+        # skipped.
         self.whole_as = _WHOLE.read(repository) or ""
         self._parted: tuple[object, object] = (None, None)
         self._known: _Known | None = None
@@ -86,9 +87,9 @@ class Placement:
         return is_ours
 
     def _part(self, known: "_Known") -> None:
-        """Note, once for each placement, that content may be left out from now on.
+        """Record, once per placement, that content may be skipped from now on.
 
-        The placement may become what it was, and all of it belong here, before anybody looks.
+        The placement may change back, and assign all content to this node, before the next check.
         """
         before, now = self._parted, (known, self._policies.table)
         if before[0] is not now[0] or before[1] is not now[1]:
@@ -113,7 +114,7 @@ class Placement:
 
     @property
     def owed(self) -> bytes | None:
-        """What names the last call of `owe`; None if nothing has been missing since then."""
+        """A token for the last call of `owe`; None if no content is missing."""
         if self._repository.store.is_shared:  # other processes call it, too
             self._owed = _OWED.read(self._repository)
         return self._owed
@@ -125,9 +126,9 @@ class Placement:
         self._owed = owed
 
     def pay(self, owed: bytes | None) -> None:
-        """Note that nothing is missing any more, if `owed` is still what it was.
+        """Record that no content is missing, unless `owed` has changed in the meantime.
 
-        Call it in the writer thread, so that no commit calls `owe` in between.
+        Call this method in the writer thread, so that no commit calls `owe` concurrently.
         """
         if owed is not None and owed == self.owed:
             MISSING.remove(self._repository)
@@ -135,13 +136,13 @@ class Placement:
             self._owed, self.has_lost = None, False
 
     def begin(self) -> tuple[str, str]:
-        """Return `digest` and `whole_as`, before somebody finds out what is missing."""
+        """Return `digest` and `whole_as` at the start of a scan for missing content."""
         if self.is_limited:
             self._part(self._now())
         return self.digest, self.whole_as
 
     def note_whole(self, digest: str, before: str) -> None:
-        """Note that all content is here that belonged here when `begin` returned this."""
+        """Record that this node has all content assigned to it at the time of `begin`."""
         if before == self.whole_as != digest:
             self._set_whole(digest)
 
@@ -174,13 +175,13 @@ class Placement:
         return self._now().map((share.copies, share.zones)).holders(share.partition) or None
 
     def all_holders(self) -> set[tuple[int, ...]]:
-        """Return all that `holders` can return for any path, but None."""
+        """Return every value other than None that `holders` can return."""
         rules = {*self.rules().values()} - {EVERYWHERE}
         return {nodes for rule in rules for nodes in self.map(rule).partitions if nodes}
 
     @property
     def digest(self) -> str:
-        """Short text that is another one whenever it has changed who holds what."""
+        """A short string that changes whenever the assignment of holders changes."""
         if not self.is_limited:
             return ""
         known, rules = self._now(), self.rules()
@@ -188,13 +189,13 @@ class Placement:
         return content_hash(repr((rules, maps)).encode()).hex()[:_DIGITS]
 
     def rules(self) -> dict[TreePath, Rule]:
-        """Return what holds in each folder that has a policy."""
+        """Return the effective rule of each folder that has a policy."""
         table = self._policies.table
         return {folder: (table.at(folder).copies, table.at(folder).zones) for folder in table.all}
 
     @property
     def nodes(self) -> AbstractSet[int]:
-        """The nodes among which files are shared out, leaving ones included."""
+        """The nodes across which files are distributed, including leaving nodes."""
         return self._now().bound
 
     @property
@@ -203,7 +204,7 @@ class Placement:
         return self._now().leaving
 
     def map(self, rule: Rule, without: AbstractSet[int] = _NOBODY) -> PlacementMap:
-        """Return who holds what under a rule, or would if some nodes were not there."""
+        """Return the placement map for a rule, optionally excluding some nodes."""
         known = self._now()
         return known.made(rule, without) if without else known.map(rule)
 
@@ -221,7 +222,7 @@ class Placement:
 
 
 class _Known:
-    """The maps that were made of some records."""
+    """A cache of the placement maps computed from one set of records."""
 
     def __init__(
         self,
@@ -239,17 +240,17 @@ class _Known:
     def is_of(
         self, facts: Mapping[int, NodeFacts], failed: frozenset[int], roles: Mapping[int, Role]
     ) -> bool:
-        """Return whether they were made of these."""
+        """Return whether the maps were computed from these inputs."""
         return self._facts is facts and self._failed is failed and self._roles is roles
 
     def map(self, rule: Rule) -> PlacementMap:
-        """Return who holds what under a rule."""
+        """Return the cached placement map for a rule."""
         if rule not in self._maps:
             self._maps[rule] = self.made(rule, _NOBODY)
         return self._maps[rule]
 
     def made(self, rule: Rule, without: AbstractSet[int]) -> PlacementMap:
-        """Make the map of a rule, as if some more nodes were not there."""
+        """Compute the placement map for a rule, also excluding the nodes in ``without``."""
         copies, zones = rule
         gone = self._failed | self.leaving | without
         return make_map(self._sites, copies, zones=zones, failed=gone)

@@ -49,14 +49,14 @@ from aeorsync.storage.tree.views import View
 
 POLICIES: Final = join(SYSTEM, "policies")
 MAX_POLICIES: Final = 100
-"""Folders that may have a policy."""
+"""Maximum number of folders with a policy."""
 _MAX_READ: Final = 10 * MAX_POLICIES
 _DIGITS: Final = 32
 _log = get_logger(__name__)
 
 
 class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The stored record of a folder. A later version may use other words in it."""
+    """The stored policy of a folder. A later version may write unknown values."""
 
     path: str
     consistency: str | None = None
@@ -68,12 +68,12 @@ class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Policies:
-    """The policies of all folders. Blocking; safe from any thread."""
+    """The policies of all folders. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
         self._last: dict[str, Policy] = {}
-        # Names of records that could not be read, as of the last look.
+        # Names of the records that were unreadable at the last read.
         self.unreadable: tuple[str, ...] = ()
         self._table = FollowedRecords(
             repository, POLICIES, self._read_all, PolicyTable(), private_folders=True
@@ -90,11 +90,11 @@ class Policies:
         return self._table.now() if self._table.is_fresh else None
 
     def at(self, path: TreePath) -> PathPolicy:
-        """Return what holds at a path."""
+        """Return the effective policy of a path."""
         return self.table.at(path)
 
     def is_lost(self, path: TreePath) -> bool:
-        """Whether nobody knows what holds at a path: its record could not be read at any time."""
+        """Whether a path's policy is unknown because its record has never been readable."""
         if not (self.unreadable and self._table.has_read):
             return not self._table.has_read
         lost = {*self.unreadable} - self._last.keys()
@@ -105,18 +105,18 @@ class Policies:
         return any(name(_path(form)) in lost for form in forms)
 
     def renew(self) -> None:
-        """Have what could not be read be read again: a peer may have brought its bytes."""
+        """Retry unreadable records, whose content may since have arrived from a peer."""
         if self.unreadable:
             self._table.renew()
 
     def change(
         self, folder: TreePath, said: dict[str, object], by: Intent = OURS
     ) -> "Future[Policy]":
-        """Change what a folder says; fields that are not in ``said`` stay.
+        """Update a folder's policy. Fields that are not in ``said`` are unchanged.
 
-        The future raises `BadRequestError` if links could not be told who may write where, and
-        `ConflictError` if too many folders have a policy, or nobody here knows what this one says
-        by now; nothing was changed.
+        The future raises `BadRequestError` if the writer restrictions cannot be expressed for peer
+        connections. It raises `ConflictError` if too many folders have a policy, or if the current
+        policy is unreadable on this node. Nothing is changed in these cases.
         """
 
         def operation(draft: Draft) -> Policy:
@@ -140,9 +140,9 @@ class Policies:
         return self._repository.commit(operation, by)
 
     def remove(self, folder: TreePath, by: Intent = OURS) -> "Future[None]":
-        """Remove the policy of a folder; what the folders above it say holds then.
+        """Remove a folder's policy, so that the folder inherits from its parents.
 
-        The future raises `NotFoundError` if the folder has none.
+        The future raises `NotFoundError` if the folder has no policy.
         """
 
         def operation(draft: Draft) -> None:
@@ -154,7 +154,7 @@ class Policies:
         return self._repository.commit(operation, by)
 
     def add_writer(self, draft: Draft, node_id: int, like: int) -> None:
-        """Let a node change files wherever another one is named that may."""
+        """Add a node to the writers of every policy that lists the node ``like``."""
         for policy in self.table.stated.values():
             if like in (policy.writers or ()):
                 writers = tuple(sorted({*(policy.writers or ()), node_id}))
@@ -218,7 +218,7 @@ def parse_policy(data: bytes) -> Policy:
 
 
 def _known_copies(said: int | str) -> Copies:
-    """Return how many copies a record asks for; all, if only a later version knows the word."""
+    """Parse a record's number of copies. An unknown value means all nodes."""
     try:
         return parse_copies(str(said))
     except BadRequestError:

@@ -34,11 +34,11 @@ _MAX_RECORD: Final = 1024
 
 
 class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
-    """How a public link was used."""
+    """Usage counters of a public link."""
 
     downloads: int = 0
     handed_in: int = 0
-    size: int = 0  # their bytes together
+    size: int = 0  # total size of the uploads in bytes
     folders: int = 0
     last_used_at: int = 0  # when it was used last, in ms since the Unix epoch; 0 for never
 
@@ -65,7 +65,7 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _join(versions: Sequence[LinkUse]) -> LinkUse:
-    """Return the largest numbers: a copy of a database goes on counting where that was."""
+    """Merge counters by maximum, because a copied database continues from the original."""
     fields = LinkUse.__struct_fields__
     return LinkUse(**{field: max(getattr(one, field) for one in versions) for field in fields})
 
@@ -74,7 +74,7 @@ _USES: Final = RecordSchema("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
 
 
 class PublicLinks:
-    """The public links among the keys. Blocking; safe from any thread."""
+    """The API keys that are public links. Blocking and thread-safe."""
 
     def __init__(self, keys: RecordStore[KeyRecord]) -> None:
         self._repository = keys.repository
@@ -90,14 +90,15 @@ class PublicLinks:
         return {one.public_link.secret_hash: one for one in records if one.public_link}
 
     def find(self, secret: str) -> KeyRecord | None:
-        """Return the link with a secret, also if it has ended; None if there is none."""
+        """Return the link with this secret, even if it is no longer valid, or None."""
         return self._known.now().get(digest(secret))
 
     def follow(self, draft: Draft, moves: Sequence[Move]) -> int:
-        """Update the links after moves that a draft has made; return how many went along.
+        """Update the links after the moves in a draft, and return how many were moved.
 
-        A link stays behind, suspended, if its file goes to a trash directory or a temporary name.
-        It works again when the file is moved back, or saved (`storage.changes.identity`).
+        A link keeps its path and is suspended if its file is moved to a trash directory or a
+        temporary name. It works again when the file is moved back or saved
+        (`storage.changes.identity`).
         """
         if not moves or not self._known.now():
             return 0
@@ -116,9 +117,10 @@ class PublicLinks:
         return followed
 
     def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
-        """Suspend the links to what was in a directory that a new one has replaced.
+        """Suspend the links to the contents of a directory that has been replaced.
 
-        The old files may stay there for some more commits, and new ones would pass for edits.
+        The old files may remain for several more commits, and new files would be mistaken for
+        edits.
         """
         keys = self._keys.edit(draft)
         for record, link in self._links(keys, lambda path: paths.is_inside(path, directory)):
@@ -138,14 +140,14 @@ class PublicLinks:
                     yield record, link
 
     def use(self, key_id: UUID) -> LinkUse:
-        """Return how a link was used on all nodes, as far as they have told."""
+        """Return a link's total usage, as reported by all nodes so far."""
         return sum((use for _, use in self._uses.all(f"{key_id}-")), LinkUse())
 
     def count(self, draft: Draft, record: KeyRecord, node_id: int, use: LinkUse) -> None:
-        """Count a use of a link at this node, in the commit that makes a draft durable.
+        """Count a use of a link on this node, in the commit of a draft.
 
-        Raises `EndedError` if it had its last download, and `TooLargeError` if no more is taken in
-        by it.
+        Raises `EndedError` if the link has reached its download limit, and `TooLargeError` if it
+        has reached its upload limit.
         """
         link, uses = record.public_link, self._uses.edit(draft)
         if link is not None:
@@ -158,7 +160,7 @@ class PublicLinks:
         return self._repository.commit(lambda draft: self.count(draft, record, node_id, use))
 
     def forget(self, draft: Draft, names: Sequence[str]) -> None:
-        """Remove the use of keys that are removed."""
+        """Remove the usage records of deleted keys."""
         if not names:
             return
         uses, gone = self._uses.edit(draft), set(names)
@@ -173,7 +175,7 @@ def _left(moves: Mapping[TreePath, Move], path: TreePath) -> Move | None:
 
 
 def _move_of(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> Move | None:
-    """Return the move of what a link shares; None if that stayed, or was gone already."""
+    """Return the move of a link's target; None if it did not move or was already gone."""
     path = TreePath(link.path)
     move = _left(moves, path)
     if move is None or move.source == path:
@@ -193,10 +195,10 @@ def _is_followed(move: Move) -> bool:
 
 
 def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
-    """Whether something else with the identity of what was shared has come to a link's path.
+    """Whether a different item with the shared item's identity was moved to a link's path.
 
-    All files of one commit have the same one. `identity.plan_move` tells them apart only from what
-    was at the path last.
+    All files of one commit have the same identity. `identity.plan_move` distinguishes them only
+    from the last item at the path.
     """
     if move.is_save or move.target_created != link.thing_created:
         return False
@@ -210,10 +212,10 @@ def _change(
 
 
 def require_room(link: PublicLink, use: LinkUse) -> None:
-    """Refuse a use that goes beyond the limits of a link.
+    """Reject a use that exceeds the limits of a link.
 
-    ``use`` is all its use, with the one in question. Raises `EndedError` after its last download,
-    and `TooLargeError` for more than may be handed in.
+    ``use`` is the total usage, including the current request. Raises `EndedError` if the download
+    limit is exceeded, and `TooLargeError` if an upload limit is exceeded.
     """
     if link.downloads is not None and use.downloads > link.downloads:
         raise EndedError("this link has had its last download; ask whoever sent it")
@@ -234,8 +236,8 @@ def is_withheld(view: View, shared: str, path: TreePath, version: Version | None
 
 
 def is_there(link: PublicLink, sight: Visible | None) -> bool:
-    """Whether what is at the path of a link is what was shared, and nothing that was made later.
+    """Whether the item at a link's path is the shared item and not a later replacement.
 
-    ``sight`` is None for a folder without an entry, and for nothing.
+    ``sight`` is None for a folder without an entry, and for a path that does not exist.
     """
     return link.thing_created == (0 if sight is None else sight.winner.created)

@@ -63,7 +63,7 @@ _MAX_RECORD: Final = 1 << 23
 _MAX_TEXT: Final = 1000
 _DIGITS: Final = 32
 _SAID: Final = Notes("purges", TEXT)
-"""By the id of a purge, the id of the version in which this database last said what is left."""
+"""Maps a purge id to the id of the last status version that this database wrote."""
 _PUT_BACK: Final = "its data may be from before that, so it looks again"
 
 
@@ -82,10 +82,10 @@ class Purge(msgspec.Struct, frozen=True):
 
     id: str
     path: TreePath
-    seen: Mapping[int, int]  # the versions that are to leave no trace there
+    seen: Mapping[int, int]  # the versions to erase at the path
     written: Version  # the version of its record: who purged it, when and where
-    # By node id, what a node still has to do; empty if it has done all. Nodes that have said
-    # nothing are not in it.
+    # The remaining work by node id; empty if the node is done. Nodes that have not reported are
+    # absent.
     left: Mapping[int, str]
     said_ms: Mapping[int, int]  # by node id, when it said so; milliseconds since the Unix epoch
     current: Current = None
@@ -96,7 +96,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
     purge: Purge
     view: View  # the present tree
-    # Whether the filters of this node's links let a path pass from the node that purged it.
+    # Whether this node's peer connection filters let a path replicate from the purging node.
     passes: Callable[[TreePath], bool] = lambda _: True
 
     def is_filtered_out(self, key: bytes) -> bool:
@@ -138,7 +138,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
 
 
 def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
-    """Return all that was purged and can be read here, latest first."""
+    """Return all purges that are readable on this node, newest first."""
     records: list[tuple[str, TreePath, Vector, Current, Version]] = []
     left: dict[str, dict[int, str]] = {}
     said: dict[str, dict[int, int]] = {}
@@ -168,7 +168,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
 
 
 def mark_of(seen: Knowledge) -> str:
-    """Return a short text that is another one if anything else was seen."""
+    """Return a short digest that changes whenever ``seen`` changes."""
     return content_hash(msgspec.msgpack.encode(sorted(seen.items()))).hex()[:_DIGITS]
 
 
@@ -182,10 +182,10 @@ def purge_and_record(
     is_exact: bool = False,
     in_snapshots: Mapping[Dot, bytes] | None = None,
 ) -> None:
-    """Purge a path on a draft, and record it for all nodes; see `storage.changes.purge`.
+    """Purge a path in a draft, and record it for all nodes; see `storage.changes.purge`.
 
-    With ``is_exact``, raises `PreconditionError` if there is more by now than was seen. With
-    ``in_snapshots`` (`Survey.in_snapshots`), only old versions are purged.
+    With ``is_exact``, raises `PreconditionError` if the path now has versions that were not seen.
+    With ``in_snapshots`` (`PurgeSurvey.in_snapshots`), only old versions are purged.
     """
     record: Vector | _OldVersions
     if in_snapshots is None:
@@ -201,19 +201,19 @@ def purge_and_record(
         raise TooLargeError(f"{path} has too many files; nothing was removed. Purge it in parts")
     content = repository.store_small(data)
     place = TreePath(join(PURGES, purge_id) + path)
-    # Folders above it would be records of their own, which tell more than a filter may let pass.
+    # Parent folders would be separate records, which could reveal more than a filter allows.
     put_file(draft, place, FileState(content, "application/msgpack"), has_folder=True)
 
 
 def changed_since(path: TreePath) -> PreconditionError:
-    """Return the error for a path that is not what somebody wanted to purge."""
+    """Return the error for a path that has changed since its purge was previewed."""
     return PreconditionError(
         f"{path} was changed since you saw what is there; nothing was removed: look again"
     )
 
 
 def say_left(repository: PlainRepository, one: Purge, text: str) -> None:
-    """Tell all nodes what this one still has to do for a purge; durable on return."""
+    """Publish this node's remaining work for a purge to all nodes; durable on return."""
     content = repository.store_small(text.encode())
     path = join(PURGES, f"{one.id}.{repository.head.node}")
 
@@ -227,9 +227,10 @@ def say_left(repository: PlainRepository, one: Purge, text: str) -> None:
 def purges_of(
     purges: Sequence[Purge], key: bytes, entry: Entry, view: View | None = None
 ) -> list[Purge]:
-    """Return those purges that an entry at a key has something of.
+    """Return the purges that cover a version of an entry.
 
-    With ``view``, the present tree, only those that apply to the entry on this node.
+    If ``view``, the current tree, is given, return only the purges that apply to the entry on this
+    node.
     """
     if not purges:
         return []

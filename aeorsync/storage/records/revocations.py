@@ -1,12 +1,12 @@
-"""Stores which certificates of nodes were revoked, and refuses the nodes that show them.
+"""Stores revoked node certificates, and rejects the nodes that present them.
 
     /.aeordb-system/revocations/<serial>.json    {"serial": "5F3A..."}
 
-Records replicate by the same code as all files, and hold for ever: nodes that revoke the same
-certificate at once write the same record. `core.auth.serials` says what a revocation covers.
+Records replicate like ordinary files and are permanent. Nodes that revoke the same certificate
+concurrently write the same record. `core.auth.serials` describes what a revocation covers.
 
-With each call a node says which certificate it has. One that has none, or belongs to an older
-version, is refused if any certificate of that node was revoked.
+A node identifies its certificate in each request. A node that has no certificate, or runs an older
+version, is rejected if any of its certificates was revoked.
 """
 
 import re
@@ -27,13 +27,14 @@ from aeorsync.storage.store.notes import DECIMAL, Note
 
 REVOCATIONS: Final = join(SYSTEM, "revocations")
 REVOKED_UNTIL: Final = Note("members", "revoked until", DECIMAL)
-"""Local record of what another node said of this one (`Revocations.until`): the record of its
-revocation does not reach a node that is shut out."""
+"""Local record of this node's revocation, as reported by a peer (`Revocations.until`).
+
+The replicated record does not reach a node that is blocked."""
 _FILE: Final = re.compile(r"([0-9A-F]{2,40})\.json\Z")
 
 
 class Revocations:
-    """The revoked certificates. Blocking, but only `add` and what follows a change take long."""
+    """The revoked certificates. Blocking; only `add` and reads after a change are slow."""
 
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
@@ -60,11 +61,11 @@ class Revocations:
         self._repository.commit(operation, by).result()
 
     def shown(self, node_id: int) -> int | None:
-        """Return the serial of the certificate that a node last showed; None if it showed none."""
+        """Return the serial of the certificate that a node last presented, or None."""
         return self._shown.get(node_id)
 
     def revoked_at(self, node_id: int) -> int | None:
-        """Return when a node was shut out; None if it is not."""
+        """Return the time at which a node was blocked, or None if it is not blocked."""
         serial = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
         return min((at for one, at in self.all().items() if revokes(one, serial)), default=None)
 
@@ -77,7 +78,7 @@ class Revocations:
         if shown is None or Serial.of(shown).node_id != node_id:
             shown = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
         else:
-            # Connections that are open name the certificate that they began with.
+            # Open connections report the certificate with which they were established.
             self._shown[node_id] = max(shown, self._shown.get(node_id, 0))
         if any(revokes(one, shown) for one in self.all()):
             error = RevokedError(
@@ -89,9 +90,9 @@ class Revocations:
             raise error
 
     def until(self, node_id: int) -> int:
-        """Return the time up to which the keys of a node are revoked; seconds, 0 if none is.
+        """Return the time in seconds up to which a node's keys are revoked, or 0 if none is.
 
-        It is in the future if the clock of who revoked them was ahead.
+        The time is in the future if the revoking node's clock was ahead.
         """
         known = self._until(node_id)
         is_own = node_id == self._repository.head.node
@@ -105,5 +106,5 @@ class Revocations:
         with self._repository.view() as view:
             children = list(view.children(REVOCATIONS, system=True))
         found = ((_FILE.match(name(child.path)), child.version) for child in children)
-        # The name is all that counts, so a damaged record revokes as well.
+        # Only the file name matters, so a damaged record still revokes its certificate.
         return {int(file[1], 16): one.created for file, one in found if file and one is not None}

@@ -33,11 +33,11 @@ _FILE: Final = re.compile(r"([1-9][0-9]{0,18})(\.given)?\.json\Z", re.ASCII)
 
 
 class Said(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What somebody says of a node; None for nothing."""
+    """The role settings from one source. A field is None if it is not set."""
 
-    replica_only: bool | None = None  # whether it takes files and gives none
+    replica_only: bool | None = None  # whether it only receives files
     reject_local_writes: bool | None = None  # whether it refuses all changes of files by clients
-    # Whether it is about to leave the cluster; its settings never say that.
+    # Whether the node is about to leave the cluster. Its own settings never set this field.
     leaving: bool | None = None
 
 
@@ -49,22 +49,22 @@ _BY_HASH: Final = {
 
 
 class Role(msgspec.Struct, frozen=True):
-    """What a node is there for."""
+    """The effective role of a node."""
 
-    replica_only: bool = False  # whether it takes files and gives none
+    replica_only: bool = False  # whether it only receives files
     reject_local_writes: bool = False  # whether it refuses all changes of files by clients
-    # Whether it is about to leave the cluster: it refuses them, too, and others keep what it has
-    # (`cluster.placement.leaving`).
+    # Whether the node is about to leave the cluster. It then also rejects client writes, and other
+    # nodes take over its content (`cluster.placement.leaving`).
     leaving: bool = False
     given: tuple[str, ...] = ()  # names of the fields that the settings of the node decide
 
 
 PLAIN: Final = Role()
-"""The role of a node of which nobody has said anything."""
+"""The default role of a node."""
 
 
 class Roles:
-    """The roles of all nodes. Blocking; safe from any thread."""
+    """The roles of all nodes. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
@@ -73,17 +73,17 @@ class Roles:
         self._all = FollowedRecords[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
     def give(self, said: Said) -> None:
-        """Heed what the settings of this node say; `tell` writes it."""
+        """Apply the role settings of this node. `tell` stores them."""
         self._given = said
         self._all.renew()
 
     def all(self) -> Mapping[int, Role]:
-        """Return the roles by node id, of those nodes of which anybody has said anything."""
+        """Return the roles by node id, for the nodes that do not have the default role."""
         return self._all.now()
 
     @property
     def is_fresh(self) -> bool:
-        """Whether all answers come from memory."""
+        """Whether the roles can be returned from the cache."""
         return self._all.is_fresh
 
     def of(self, node_id: int) -> Role:
@@ -100,7 +100,7 @@ class Roles:
         return self.of(self._node_id)
 
     def refusal(self) -> str | None:
-        """Return why this node refuses changes of files by clients; None if it takes them."""
+        """Return the reason why this node rejects client writes, or None if it accepts them."""
         role = self.own
         if role.leaving:
             return (
@@ -118,9 +118,10 @@ class Roles:
     def change(
         self, node_id: int, said: dict[str, bool | None], by: Intent = OURS
     ) -> "Future[None]":
-        """Change the role of a node; fields that are not in ``said`` stay, None unsays one.
+        """Change a node's role. Fields not in ``said`` are unchanged, and None clears a field.
 
-        The future raises `ConflictError` if the settings of the node decide; nothing was changed.
+        The future raises `ConflictError`, without changing anything, if the node's own settings
+        set one of the fields.
         """
 
         def operation(draft: Draft) -> None:
@@ -137,7 +138,7 @@ class Roles:
         return self._repository.commit(operation, by)
 
     def tell(self) -> None:
-        """Write what the settings of this node say, unless its record does; durable on return."""
+        """Store this node's role settings unless its record is current; durable on return."""
 
         def operation(draft: Draft) -> None:
             path = _path(self._node_id, is_given=True)
@@ -166,9 +167,10 @@ class Roles:
         return {node: role for node, role in roles.items() if role != PLAIN}
 
     def _read(self, sight: Visible | None) -> Said | None:
-        """Return what a record says; None if it is missing or cannot be read.
+        """Return the settings in a record, or None if it is missing or unreadable.
 
-        There are few possible contents, so mostly the hash tells, also where the bytes are lost.
+        There are few possible contents, so the hash is usually sufficient, even if the content is
+        lost.
         """
         if sight is None:
             return None
@@ -177,7 +179,7 @@ class Roles:
 
 
 def parse_role(data: bytes) -> Said:
-    """Return what a record says of a node."""
+    """Parse the role settings in a record."""
     try:
         return msgspec.json.decode(data, type=Said)
     except UNREADABLE as error:
