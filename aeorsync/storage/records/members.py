@@ -84,7 +84,7 @@ class Members:
 
     def write(self, node_ids: Collection[int]) -> None:
         """Add the nodes that have no record yet; durable on return."""
-        self._meet(node_ids)
+        self._prepare_exchange(node_ids)
         fresh = [(_path(node), self._store(_Record(node))) for node in node_ids]
 
         def operation(draft: Draft) -> None:
@@ -94,7 +94,7 @@ class Members:
 
         self._repository.commit(operation).result()
 
-    def _meet(self, node_ids: Collection[int]) -> None:
+    def _prepare_exchange(self, node_ids: Collection[int]) -> None:
         """Prepare the records of former members for an exchange with the given nodes."""
         if self.left().isdisjoint(node_ids):
             self._rewrite(_LEFT.read(self._repository) or (), left=True)
@@ -128,7 +128,7 @@ class Members:
         lists the members that the cluster has excluded, and those are ignored.
         """
         if through is not None:
-            self._meet([through])
+            self._prepare_exchange([through])
         if left:
             _LEFT.write(self._repository, sorted({*left} - {self._repository.head.node}))
         else:
