@@ -210,7 +210,7 @@ class Placement:
 
     def _now(self) -> "_Known":
         facts, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
-        if known is None or not known.is_of(facts, failed, roles):
+        if known is None or not known.matches_inputs(facts, failed, roles):
             members = self._members.all().values()
             sites = [
                 Site(one.node_id, one.joined_at, one.removed_at, facts[one.node_id].zone)
@@ -237,7 +237,7 @@ class _Known:
         self.bound = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
         self._maps: dict[Rule, PlacementMap] = {}
 
-    def is_of(
+    def matches_inputs(
         self, facts: Mapping[int, NodeFacts], failed: frozenset[int], roles: Mapping[int, Role]
     ) -> bool:
         """Return whether the maps were computed from these inputs."""
