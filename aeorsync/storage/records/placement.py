@@ -83,10 +83,10 @@ class Placement:
         holders = known.map((share.copies, share.zones)).holders(share.partition)
         is_ours = self._node_id in holders or self._node_id not in known.bound
         if not is_ours:
-            self._part(known)
+            self._mark_partial(known)
         return is_ours
 
-    def _part(self, known: "_Known") -> None:
+    def _mark_partial(self, known: "_Known") -> None:
         """Record, once per placement, that content may be skipped from now on.
 
         The placement may change back, and assign all content to this node, before the next check.
@@ -138,7 +138,7 @@ class Placement:
     def begin(self) -> tuple[str, str]:
         """Return `digest` and `whole_as` at the start of a scan for missing content."""
         if self.is_limited:
-            self._part(self._now())
+            self._mark_partial(self._now())
         return self.digest, self.whole_as
 
     def note_whole(self, digest: str, before: str) -> None:
