@@ -84,7 +84,7 @@ def parse_facts(data: bytes) -> NodeFacts:
     )
 
 
-class _Told(NamedTuple):
+class _StoredFacts(NamedTuple):
     """The stored metadata by node id, and the members that were not removed."""
 
     facts: Mapping[int, NodeFacts]
@@ -94,7 +94,7 @@ class _Told(NamedTuple):
 class _Known(NamedTuple):
     """The cached results of `NodeFactsBook`, with the inputs they were computed from."""
 
-    told: _Told
+    told: _StoredFacts
     own: NodeFacts | None
     facts: Mapping[int, NodeFacts]
     names: Mapping[int, str]
@@ -111,7 +111,7 @@ class NodeFactsBook:
         self._repository = repository
         self._node_id = repository.head.node
         self._told = FollowedRecords(
-            repository, NODES, self._read_all, _Told({}, frozenset()), also=(MEMBERS,)
+            repository, NODES, self._read_all, _StoredFacts({}, frozenset()), also=(MEMBERS,)
         )
         self._known: _Known | None = None
         self._reached: set[str] = set()
@@ -182,14 +182,14 @@ class NodeFactsBook:
             self._known = known = _Known(told, own, facts, names)
         return known
 
-    def _read_all(self) -> _Told:
+    def _read_all(self) -> _StoredFacts:
         with self._repository.view() as view:
             read = map(self._read, view.children(NODES, system=True))
             # Oldest records first, so that those nodes keep their names unchanged.
             found = sorted(filter(None, read), key=itemgetter(0, 1))
         members = Members(self._repository).all().values()
         here = frozenset(one.node_id for one in members if not one.is_removed)
-        return _Told({node_id: fact for _, node_id, fact in found}, here)
+        return _StoredFacts({node_id: fact for _, node_id, fact in found}, here)
 
     def _read(self, child: Child) -> tuple[int, int, NodeFacts] | None:
         """Return when a record was first written, its node and the facts; None for others."""
