@@ -91,7 +91,7 @@ class _StoredFacts(NamedTuple):
     members: frozenset[int]
 
 
-class _Known(NamedTuple):
+class _CachedFacts(NamedTuple):
     """The cached results of `NodeFactsBook`, with the inputs they were computed from."""
 
     told: _StoredFacts
@@ -113,7 +113,7 @@ class NodeFactsBook:
         self._told = FollowedRecords(
             repository, NODES, self._read_all, _StoredFacts({}, frozenset()), also=(MEMBERS,)
         )
-        self._known: _Known | None = None
+        self._known: _CachedFacts | None = None
         self._reached: set[str] = set()
         self.own = own  # the facts about this node; None if it says none
         self.is_told = own is None  # whether the other nodes can know them
@@ -173,13 +173,13 @@ class NodeFactsBook:
             self._repository.commit(lambda draft: put_file(draft, path, state)).result()
             self.is_told = facts is self.own
 
-    def _now(self) -> _Known:
+    def _now(self) -> _CachedFacts:
         """Return the metadata of all nodes, including this node's unpublished changes."""
         told, own, known = self._told.now(), self.own, self._known
         if known is None or known.told is not told or known.own is not own:
             facts = dict(told.facts) if own is None else {**told.facts, self._node_id: own}
             names = _names(facts, told.members | {self._node_id})
-            self._known = known = _Known(told, own, facts, names)
+            self._known = known = _CachedFacts(told, own, facts, names)
         return known
 
     def _read_all(self) -> _StoredFacts:
