@@ -50,7 +50,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, is_there, require_room
+from aeorsync.storage.records.public_links import LinkUse, is_there, check_link_limits
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
@@ -155,7 +155,7 @@ class _Body(UploadBody):
 
     def _check(self) -> None:
         super()._check()
-        require_room(self._link, self._before + LinkUse(handed_in=1, size=self._size))
+        check_link_limits(self._link, self._before + LinkUse(handed_in=1, size=self._size))
 
 
 class _AddFile:

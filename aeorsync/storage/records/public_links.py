@@ -151,7 +151,7 @@ class PublicLinks:
         """
         link, uses = record.public_link, self._uses.edit(draft)
         if link is not None:
-            require_room(link, sum(uses.all(f"{record.key_id}-"), use))
+            check_link_limits(link, sum(uses.all(f"{record.key_id}-"), use))
         name = f"{record.key_id}-{node_id}"
         uses.put(name, (uses.get(name) or LinkUse()) + use)
 
@@ -211,7 +211,7 @@ def _change(
     keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
 
 
-def require_room(link: PublicLink, use: LinkUse) -> None:
+def check_link_limits(link: PublicLink, use: LinkUse) -> None:
     """Reject a use that exceeds the limits of a link.
 
     ``use`` is the total usage, including the current request. Raises `EndedError` if the download
