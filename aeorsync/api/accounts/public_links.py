@@ -26,7 +26,7 @@ from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import bridge, passwords
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, is_there
+from aeorsync.storage.records.public_links import LinkUse, is_shared_item
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
@@ -255,4 +255,4 @@ def link_state(node: Node, view: View, record: KeyRecord, link: PublicLink, use:
     path = TreePath(link.path)
     visible = view.sight(path)
     is_here = visible is not None or view.is_folder(path)
-    return "open" if is_here and is_there(link, visible) else "resting"
+    return "open" if is_here and is_shared_item(link, visible) else "resting"

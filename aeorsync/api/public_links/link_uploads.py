@@ -50,7 +50,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, is_there, check_link_limits
+from aeorsync.storage.records.public_links import LinkUse, is_shared_item, check_link_limits
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
@@ -169,7 +169,7 @@ class _AddFile:
     def __call__(self, draft: Draft) -> int:
         """Store the file and return its size."""
         link_visit, path = self._here, TreePath(self._here.link.path)
-        if not is_there(link_visit.link, draft.live(path)):
+        if not is_shared_item(link_visit.link, draft.live(path)):
             raise not_found_error(path)  # do not recreate a deleted folder
         _refuse_private(draft.view, link_visit)
         names = link_visit.path[len(path) :].strip("/").split("/")

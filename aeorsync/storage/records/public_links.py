@@ -235,7 +235,7 @@ def is_withheld(view: View, shared: str, path: TreePath, version: Version | None
     return scratch_names.is_in_trash(below) or is_private_part(view, path, version)
 
 
-def is_there(link: PublicLink, sight: Visible | None) -> bool:
+def is_shared_item(link: PublicLink, sight: Visible | None) -> bool:
     """Whether the item at a link's path is the shared item and not a later replacement.
 
     ``sight`` is None for a folder without an entry, and for a path that does not exist.
