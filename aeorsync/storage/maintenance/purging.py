@@ -29,7 +29,7 @@ from aeorsync.storage.changes.purge import (
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, Members
-from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, say_left
+from aeorsync.storage.records.purges import Purge, PurgeScope, read_purges, report_purge_status
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import describe_trees, has_traces, remove_purged_versions
 from aeorsync.storage.tree.snapshot_records import (
@@ -226,11 +226,11 @@ class Purging:
         if held_back is None:
             self._forget_texts()
         for purge in due:
-            say_left(self._repository, purge, held_back or "")
+            report_purge_status(self._repository, purge, held_back or "")
         if held_back is not None:
             raise UnavailableError(held_back)
         return True
 
     def _report_status(self, purge: Purge, left: str) -> None:
         if purge.left.get(self._node) != left:
-            say_left(self._repository, purge, left)
+            report_purge_status(self._repository, purge, left)

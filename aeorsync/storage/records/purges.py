@@ -212,7 +212,7 @@ def changed_since(path: TreePath) -> PreconditionError:
     )
 
 
-def say_left(repository: PlainRepository, one: Purge, text: str) -> None:
+def report_purge_status(repository: PlainRepository, one: Purge, text: str) -> None:
     """Publish this node's remaining work for a purge to all nodes; durable on return."""
     content = repository.store_small(text.encode())
     path = join(PURGES, f"{one.id}.{repository.head.node}")

@@ -32,7 +32,7 @@ from aeorsync.storage.records.purges import (
     Purge,
     purges_of,
     read_purges,
-    say_left,
+    report_purge_status,
     without_purged,
 )
 from aeorsync.storage.repository import Repository
@@ -83,7 +83,7 @@ def import_archive(
         finally:
             # Not before: the collection would take the chunks of all that is not joined yet.
             for purge in work.stirred.values():
-                say_left(repository, purge, _IMPORTED)
+                report_purge_status(repository, purge, _IMPORTED)
 
 
 @dataclass(slots=True)
