@@ -64,7 +64,7 @@ from aeorsync.server.tls import NodeTls
 from aeorsync.server.web_server import WebServer, listen, listen_on_cluster_port, make_server
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.records.roles import Said
+from aeorsync.storage.records.roles import RoleSettings
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.signing_key import former_names
 
@@ -242,7 +242,7 @@ async def _start(
             settings.failure_detector,
             settings.replace_after,
         ),
-        role=Said(settings.replica_only, settings.reject_local_writes),
+        role=RoleSettings(settings.replica_only, settings.reject_local_writes),
         terms=ConsistencySettings(settings.consistency, settings.ack_timeout),
     )
     srv = srv_peers(settings, member)

@@ -32,7 +32,7 @@ ROLES: Final = join(SYSTEM, "roles")
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})(\.given)?\.json\Z", re.ASCII)
 
 
-class Said(msgspec.Struct, frozen=True, omit_defaults=True):
+class RoleSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     """The role settings from one source. A field is None if it is not set."""
 
     replica_only: bool | None = None  # whether it only receives files
@@ -41,10 +41,10 @@ class Said(msgspec.Struct, frozen=True, omit_defaults=True):
     leaving: bool | None = None
 
 
-NOTHING_SAID: Final = Said()
+NOTHING_SAID: Final = RoleSettings()
 _BY_HASH: Final = {
     content_hash(msgspec.json.encode(said)): said
-    for said in starmap(Said, product((None, False, True), repeat=len(Said.__struct_fields__)))
+    for said in starmap(RoleSettings, product((None, False, True), repeat=len(RoleSettings.__struct_fields__)))
 }
 
 
@@ -72,7 +72,7 @@ class Roles:
         self._given = NOTHING_SAID
         self._all = FollowedRecords[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
-    def give(self, said: Said) -> None:
+    def give(self, said: RoleSettings) -> None:
         """Apply the role settings of this node. `tell` stores them."""
         self._given = said
         self._all.renew()
@@ -147,15 +147,15 @@ class Roles:
 
         self._repository.commit(operation).result()
 
-    def _at(self, draft: Draft, path: TreePath) -> Said:
+    def _at(self, draft: Draft, path: TreePath) -> RoleSettings:
         return self._read(draft.live(path)) or NOTHING_SAID
 
-    def _put(self, draft: Draft, path: TreePath, said: Said) -> None:
+    def _put(self, draft: Draft, path: TreePath, said: RoleSettings) -> None:
         put_record(self._repository, draft, path, msgspec.json.encode(said))
 
     def _read_all(self) -> Mapping[int, Role]:
-        said: dict[int, Said] = {}
-        given: dict[int, Said] = {}
+        said: dict[int, RoleSettings] = {}
+        given: dict[int, RoleSettings] = {}
         with self._repository.view() as view:
             for child in view.children(ROLES, system=True):
                 file = _FILE.match(name(child.path))
@@ -166,7 +166,7 @@ class Roles:
         roles = {node: _role(said.get(node), given.get(node)) for node in nodes}
         return {node: role for node, role in roles.items() if role != PLAIN}
 
-    def _read(self, sight: Visible | None) -> Said | None:
+    def _read(self, sight: Visible | None) -> RoleSettings | None:
         """Return the settings in a record, or None if it is missing or unreadable.
 
         There are few possible contents, so the hash is usually sufficient, even if the content is
@@ -178,10 +178,10 @@ class Roles:
         return _BY_HASH.get(content.hash) or read_record(self._repository, content, parse_role)
 
 
-def parse_role(data: bytes) -> Said:
+def parse_role(data: bytes) -> RoleSettings:
     """Parse the role settings in a record."""
     try:
-        return msgspec.json.decode(data, type=Said)
+        return msgspec.json.decode(data, type=RoleSettings)
     except UNREADABLE as error:
         raise BadRequestError("the role of a node cannot be read") from error
 
@@ -190,10 +190,10 @@ def _path(node_id: int, *, is_given: bool = False) -> TreePath:
     return join(ROLES, f"{node_id}{'.given' * is_given}.json")
 
 
-def _role(said: Said | None, given: Said | None) -> Role:
+def _role(said: RoleSettings | None, given: RoleSettings | None) -> Role:
     said, given = said or NOTHING_SAID, given or NOTHING_SAID
-    decided = [one for one in Said.__struct_fields__ if getattr(given, one) is not None]
+    decided = [one for one in RoleSettings.__struct_fields__ if getattr(given, one) is not None]
     facts = {
-        one: getattr(given if one in decided else said, one) for one in Said.__struct_fields__
+        one: getattr(given if one in decided else said, one) for one in RoleSettings.__struct_fields__
     }
     return Role(**{one: bool(value) for one, value in facts.items()}, given=tuple(decided))

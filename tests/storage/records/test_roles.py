@@ -1,6 +1,6 @@
 """What a node is there for is the same for all who ask, and stays as long as nobody changes it."""
 
-from aeorsync.storage.records.roles import ROLES, Said
+from aeorsync.storage.records.roles import ROLES, RoleSettings
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import lose_record
 
@@ -17,6 +17,6 @@ def test_a_change_keeps_what_it_does_not_name_also_if_the_record_has_lost_its_by
 
 
 def test_the_settings_of_a_node_hold_before_they_are_written(node: Repository) -> None:
-    node.placement.roles.give(Said(replica_only=True))
+    node.placement.roles.give(RoleSettings(replica_only=True))
     assert node.placement.roles.own.replica_only
     assert node.placement.roles.own.given == ("replica_only",)
