@@ -73,7 +73,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.members import Membership
 from aeorsync.storage.records.node_facts import NodeFacts
-from aeorsync.storage.records.roles import NOTHING_SAID, RoleSettings
+from aeorsync.storage.records.roles import NO_ROLE_SETTINGS, RoleSettings
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerTerms
 
@@ -102,7 +102,7 @@ class Member:
         jitter: Callable[[], float] = randomness.fraction,
         stats: SyncStats | None = None,
         defaults: LinkDefaults = DEFAULTS,
-        role: RoleSettings = NOTHING_SAID,
+        role: RoleSettings = NO_ROLE_SETTINGS,
         terms: ConsistencySettings = EVENTUAL,
     ) -> None:
         """Create all components; `start` runs them.

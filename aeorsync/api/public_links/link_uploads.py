@@ -50,7 +50,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_new
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUse, is_shared_item, check_link_limits
+from aeorsync.storage.records.public_links import LinkUse, check_link_limits, is_shared_item
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime

@@ -41,10 +41,12 @@ class RoleSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     leaving: bool | None = None
 
 
-NOTHING_SAID: Final = RoleSettings()
+NO_ROLE_SETTINGS: Final = RoleSettings()
 _BY_HASH: Final = {
     content_hash(msgspec.json.encode(said)): said
-    for said in starmap(RoleSettings, product((None, False, True), repeat=len(RoleSettings.__struct_fields__)))
+    for said in starmap(
+        RoleSettings, product((None, False, True), repeat=len(RoleSettings.__struct_fields__))
+    )
 }
 
 
@@ -69,7 +71,7 @@ class Roles:
     def __init__(self, repository: PlainRepository) -> None:
         self._repository = repository
         self._node_id = repository.head.node
-        self._given = NOTHING_SAID
+        self._given = NO_ROLE_SETTINGS
         self._all = FollowedRecords[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
     def give(self, said: RoleSettings) -> None:
@@ -148,7 +150,7 @@ class Roles:
         self._repository.commit(operation).result()
 
     def _at(self, draft: Draft, path: TreePath) -> RoleSettings:
-        return self._read(draft.live(path)) or NOTHING_SAID
+        return self._read(draft.live(path)) or NO_ROLE_SETTINGS
 
     def _put(self, draft: Draft, path: TreePath, said: RoleSettings) -> None:
         put_record(self._repository, draft, path, msgspec.json.encode(said))
@@ -191,9 +193,10 @@ def _path(node_id: int, *, is_given: bool = False) -> TreePath:
 
 
 def _role(said: RoleSettings | None, given: RoleSettings | None) -> Role:
-    said, given = said or NOTHING_SAID, given or NOTHING_SAID
+    said, given = said or NO_ROLE_SETTINGS, given or NO_ROLE_SETTINGS
     decided = [one for one in RoleSettings.__struct_fields__ if getattr(given, one) is not None]
     facts = {
-        one: getattr(given if one in decided else said, one) for one in RoleSettings.__struct_fields__
+        one: getattr(given if one in decided else said, one)
+        for one in RoleSettings.__struct_fields__
     }
     return Role(**{one: bool(value) for one, value in facts.items()}, given=tuple(decided))
