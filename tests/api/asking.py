@@ -1,4 +1,4 @@
-"""Short words for what tests ask of a node."""
+"""Helpers for the requests that API tests commonly send to a node."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def listed(call: Browser, folder: str = "", **query: Any) -> list[str]:
 
 
 def pages(ask: Callable[[Any], Response], after: str | None = "") -> Iterator[Any]:
-    """Each page of an answer; ``ask`` is told what the page before has named as ``next``."""
+    """Yield each page of a response. ``ask`` receives the previous page's ``next``."""
     while True:
         page = ask(after).raise_for_status().json()
         yield page
@@ -63,7 +63,7 @@ def basic(password: str, user: bytes = b"me") -> dict[str, str]:
 
 
 def later(call: Browser, seconds: int) -> int:
-    """Let time pass; return what the clock says then."""
+    """Advance the node's clock and return the new time."""
     call.here.wait(seconds * 1000)
     return call.here.node.wall.now_ms()
 
@@ -78,7 +78,7 @@ def damage(folder: Path, at: int) -> None:
 
 @contextmanager
 def unchanged(call: Browser) -> Iterator[None]:
-    """Fail if anything is committed meanwhile."""
+    """Fail if anything is committed inside the block."""
     before = call.here.node.repository.head
     yield
     assert call.here.node.repository.head == before, "the node was changed"

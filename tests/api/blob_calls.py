@@ -1,4 +1,4 @@
-"""Short words for sending and fetching chunks."""
+"""Helpers for uploading and downloading chunks."""
 
 import base64
 from collections.abc import Sequence
@@ -51,7 +51,7 @@ def upload(call: Browser, *chunks: bytes, **fields: Any) -> dict[str, int]:
 
 
 def check(call: Browser, *chunks: bytes, **fields: Any) -> tuple[list[str], list[str]]:
-    """Ask which chunks are here."""
+    """Return the chunks that the node has and the chunks that it needs."""
     told = call.json("POST", "/blobs/check", json={"hashes": names(*chunks)}, **fields)
     return told["have"], told["needed"]
 
@@ -64,13 +64,13 @@ def file(path: str, *chunks: bytes, **fields: object) -> dict[str, object]:
 
 
 def commit(call: Browser, *files: dict[str, object], **fields: Any) -> httpx.Response:
-    """Commit, in JSON; ``fields`` are further ones of the request, or ``token``."""
+    """Send a JSON commit. ``fields`` are extra request fields, or ``token``."""
     token = fields.pop("token", None)
     return call("POST", "/blobs/commit", json={"files": list(files), **fields}, token=token)
 
 
 def committed(call: Browser, *files: dict[str, object], **fields: Any) -> list[dict[str, Any]]:
-    """Commit; returns what is told of each file."""
+    """Commit successfully and return the result for each file."""
     reply = commit(call, *files, **fields)
     assert reply.status_code == 200, reply.text
     return reply.json()["files"]
@@ -86,7 +86,7 @@ def commit_framed(
 
 
 def frames_of(reply: httpx.Response) -> list[Frame]:
-    """The frames of an answer, which has to be whole."""
+    """Decode the frames of a response, which must be complete."""
     assert (reply.status_code, reply.headers["content-type"]) == (200, FRAMES_TYPE), reply.text
     decoder = Decoder()
     frames = decoder.feed(reply.content)
@@ -106,7 +106,7 @@ def in_json(call: Browser, hashes: list[str], **fields: object) -> list[tuple[st
 def in_frames(
     call: Browser, ids: list[bytes], **fields: object
 ) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
-    """Fetch chunks as nodes do; returns them, and the ids that are told to be missing."""
+    """Fetch chunks as nodes do. Return the chunks and the ids reported as missing."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
     fields = {"content": b"".join(ids), "headers": headers, **fields}
     header, *frames = frames_of(call("POST", "/sync/chunks", **fields))

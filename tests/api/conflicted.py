@@ -1,4 +1,4 @@
-"""Short words for conflicts."""
+"""Helpers for creating, listing and resolving conflicts."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -10,7 +10,7 @@ from tests.support.repositories import put
 
 
 def conflict(call: Browser, *paths: str, texts: Sequence[bytes] = (b"loser", b"winner")) -> None:
-    """Versions of which none had seen another, at /a or at some paths; the last one wins."""
+    """Write concurrent versions at /a or at the given paths. The last version wins."""
     for path in paths or ["/a"]:
         for text in texts:
             put(call.repository, path, text, base=())
@@ -27,5 +27,5 @@ def show(call: Browser, path: str = "/a") -> dict[str, Any]:
 def settle(
     call: Browser, path: str = "/a", token: str | None = None, **asked: Any
 ) -> httpx.Response:
-    """Settle the conflict at a path, or many if that is empty."""
+    """Resolve the conflict at a path, or many conflicts if the path is empty."""
     return call("POST", f"/sync/conflicts{path}", json=asked, token=token)

@@ -74,12 +74,13 @@ from tests.support.versionless import versionless_peers
 T = TypeVar("T")
 
 EACH_STORE = pytest.mark.parametrize("kept_in", ["embedded", "shared"], indirect=True)
-"""For modules that run on both stores; ``TEST_STORE=shared`` has all others run on that one."""
+"""Runs a module on both stores. ``TEST_STORE=shared`` runs all other modules on the shared store.
+"""
 
 KEY = SigningKey(b"k" * 32)
 JWT_EXPIRY = 3600
 PAGES = Pages()
-"""Read once: a node reads a hundred files for them."""
+"""Loaded once, because loading the pages reads a hundred files."""
 ROUTER = cache(Router)
 """Made once for each table of routes."""
 
@@ -88,14 +89,14 @@ if "sniffio" not in sys.modules and find_spec("sniffio") is None:
 
 
 class NoPast:
-    """Nobody to ask for what is not here."""
+    """A fake that fetches no past versions from peers."""
 
     async def fetch_contents(self, contents: Sequence[Content]) -> None:
         pass
 
 
 class NoHoldings:
-    """Nobody keeps anything for this node, or it for them."""
+    """Fake holdings: no peer stores files for this node, and it stores none for peers."""
 
     has_surplus = False
 
@@ -112,24 +113,24 @@ class NoHoldings:
 
 
 class NoLinks:
-    """Stands in for the links of a node without any."""
+    """Fake peer connections for a node that has no peers."""
 
     all: Mapping[int, Link] = {}
 
     def scope_for(self, node_id: int | None) -> PeerScope:
-        """Nobody has said anything."""
+        """Return the full scope, since no peer has announced one."""
         del node_id
         return ALL
 
     def note_call(self, node_id: int) -> None:
-        """Nobody is there to be noted."""
+        """Do nothing, since there are no peers."""
 
     def note_pull(self, node_id: int) -> None:
-        """The same."""
+        """Do nothing, since there are no peers."""
 
 
 class NoMember:
-    """Stands in for the cluster where a test has none."""
+    """A fake cluster member for tests that need no cluster."""
 
     node_id = 7
     past = NoPast()
@@ -177,7 +178,7 @@ class NoMember:
 
 @dataclass
 class Running:
-    """A node that answers, and what a test needs of it."""
+    """A running node, with helpers that create tokens, keys, users and clients."""
 
     node: Node
     app: App
@@ -194,9 +195,9 @@ class Running:
         return tokens.mint(KEY, subject, issued=now - 1, expires=now + life, scope=scope, **claims)
 
     def make_key(self, **changes: Any) -> tuple[str, KeyRecord]:
-        """The text and the saved record of a root key; ``changes`` are fields of the record.
+        """Save a root key and return its text and record. ``changes`` are record fields.
 
-        A user it is for is made, unless they are there, without any rules.
+        If the key belongs to a user who does not exist, that user is created without rules.
         """
         text, record = new_root_key(self.node.wall.now_ms())
         record = msgspec.structs.replace(record, **changes)
@@ -206,11 +207,11 @@ class Running:
         return text, record
 
     def key(self, *rules: tuple[str, str]) -> str:
-        """The text of a key of root that is bound by some (glob, flags)."""
+        """Create a key for root that is restricted by (glob, flags) rules. Return its text."""
         return self.make_key(rules=tuple(KeyRule(*rule) for rule in rules))[0]
 
     def wait(self, ms: float) -> None:
-        """Let time pass for the node."""
+        """Advance the node's clock."""
         cast("FakeClock", self.node.wall).now += int(ms)
 
     def make_user(self, **changes: Any) -> UserRecord:
@@ -224,7 +225,7 @@ class Running:
         return record
 
     def client(self, token: str | None = None, **headers: str) -> httpx.AsyncClient:
-        """A client with this bearer, or root's; an empty one has none."""
+        """Return a client with this bearer token: root's for None, none for an empty string."""
         bearer = self.token if token is None else token
         fields = {"Authorization": f"Bearer {bearer}"} if bearer else {}
         return httpx.AsyncClient(
@@ -322,7 +323,7 @@ def in_folder(kept_in: str) -> None:
 
 @pytest.fixture
 def make_node() -> MakeNode:
-    """`running`, for tests that want more than one node or another kind."""
+    """`running`, for tests that need several nodes or a differently configured node."""
     return running
 
 
@@ -346,7 +347,7 @@ class Browser:
         return self.here.node.repository
 
     def __call__(self, method: str, url: str, **fields: Any) -> httpx.Response:
-        """Make a request as root; ``token`` says as whom else, "" as nobody."""
+        """Send a request as root. ``token`` selects another caller, and "" is anonymous."""
         token = fields.pop("token", None)
         request = self.client.build_request(method, url, **fields)
         if token is not None:
@@ -356,11 +357,11 @@ class Browser:
         return self.run(self.client.send(request))
 
     def status(self, method: str, url: str, **fields: Any) -> int:
-        """The status of the answer."""
+        """Return the status code of the response."""
         return self(method, url, **fields).status_code
 
     def json(self, method: str, url: str, **fields: Any) -> Any:
-        """What the answer says; it has to be a success."""
+        """Return the JSON body of the response, which must be successful."""
         reply = self(method, url, **fields)
         assert reply.is_success, reply.text
         return reply.json()
@@ -378,7 +379,7 @@ class Browser:
     def raw(
         self, method: str, path: bytes, body: bytes = b"", token: str | None = None
     ) -> httpx.Response:
-        """The same for a path that no URL parser may touch."""
+        """Send a request with a raw path that bypasses URL parsing."""
         bearer = f"Bearer {token}" if token else self.client.headers["authorization"]
         scope = {
             "type": "http",
@@ -412,7 +413,7 @@ def client_of(app: App, address: str = "127.0.0.1") -> httpx.AsyncClient:
 
 @contextmanager
 def browsing(runner: asyncio.Runner, folder: Path, **changes: Any) -> Iterator[Browser]:
-    """`running`, for those who are not async."""
+    """The synchronous version of `running`."""
     context = running(folder, **changes)
     here = runner.run(context.__aenter__())
     try:
@@ -426,7 +427,7 @@ Start = Callable[..., Browser]
 
 @pytest.fixture
 def start(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Start]:
-    """Starts a node of another kind than `call`; takes what `running` does."""
+    """Return a function that starts a custom node. It takes the arguments of `running`."""
     with ExitStack() as stack:
         yield lambda folder=tmp_path, **more: stack.enter_context(browsing(loop, folder, **more))
 
@@ -440,7 +441,7 @@ def call(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:
 
 @pytest.fixture
 def few_tries(start: Start) -> Browser:
-    """A node that lets each key log in or greet three times, and an address fail ten times."""
+    """A node that allows three logins or hellos per key and ten failures per address."""
     with patch.multiple("aeorsync.wire.limits", MAX_LOGINS=3, MAX_HELLOS=3, MAX_ADDRESS_LOGINS=10):
         return start()
 
@@ -453,7 +454,7 @@ def _node_of_module(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse
 
 @pytest.fixture
 def common(request: pytest.FixtureRequest, kept_in: str) -> Browser:
-    """As `call`, but one node for the module: for tests that do not get in each other's way."""
+    """Like `call`, but one node per module, for tests that do not affect each other."""
     return request.getfixturevalue("_node_of_module" if kept_in == "embedded" else "call")
 
 

@@ -40,13 +40,13 @@ STRANGERS = ("says nothing", "expired", "foreign")
 
 @dataclass(frozen=True)
 class Caller:
-    """Somebody who calls.
+    """A caller with particular credentials.
 
     Attributes:
-        name: Whom a failure tells of.
-        bearer: What they show.
-        flags: What their key lets them do in ``/open``; None for those whom no rule binds.
-        has_grant: Whether any rule says something of them.
+        name: The name shown when a test fails.
+        bearer: The caller's bearer token.
+        flags: The key's permissions in ``/open``, or None if no rule restricts the caller.
+        has_grant: Whether any rule applies to the caller.
     """
 
     name: str
@@ -77,7 +77,7 @@ def callers(here: Running) -> Iterator[Caller]:
 
 
 def build(draft: Draft) -> None:
-    """Make the tree as every call finds it."""
+    """Build the tree that every request starts from."""
     for top in ("open", "secret"):
         for name in ("a.txt", "b", "d/x", "d/y/z"):
             _file(draft, parse(f"/{top}/{name}"), name.encode())
@@ -115,7 +115,7 @@ def _no_file(draft: Draft, path: TreePath) -> None:
 
 
 class Desk:
-    """A node, everybody who calls it, and a client that hangs up on streams."""
+    """A node, all of its callers, and a client that disconnects from streams."""
 
     def __init__(self, runner: asyncio.Runner, here: Running) -> None:
         self.here = here
@@ -129,13 +129,13 @@ class Desk:
         self.callers = list(callers(here))
 
     def reset(self) -> None:
-        """Make the tree what it was."""
+        """Restore the initial tree."""
         if self.state() != self._built:
             self.here.node.repository.commit(build).result(30)
             self._built = self.state()
 
     def reset_versions(self) -> None:
-        """Make the snapshots and forks what they were: ``kept``, ``apart``."""
+        """Restore the initial snapshot ``kept`` and the initial fork ``apart``."""
         for path, name in (("/versions/snapshots", "kept"), ("/versions/forks", "apart")):
             items = self.ask("GET", path, self.here.token).json()["items"]
             for other in items:
@@ -146,7 +146,7 @@ class Desk:
                 assert made.status_code == 201
 
     def state(self) -> tuple[bytes, bytes, int]:
-        """All that a refused call must not change."""
+        """Return the state that a rejected request must not change."""
         head = self.here.node.repository.head
         return head.root, head.graves, head.seq
 
@@ -159,7 +159,7 @@ class Desk:
         data: bytes = b"",
         fields: dict[str, str] | None = None,
     ) -> httpx.Response:
-        """Call the node; of an answer that does not end the beginning is returned."""
+        """Send a request. For an event stream, return only the start of the response."""
         return self.run(self._ask(method, url, bearer, data, body, fields or {}))
 
     async def _ask(

@@ -1,4 +1,4 @@
-"""Readers of `/sync/diff` that keep what they are told, and histories for them to read."""
+"""Clients of `/sync/diff` that record the changes they receive, and test histories."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -35,7 +35,7 @@ operations: st.SearchStrategy[Operation] = st.tuples(
 
 
 def perform(repository: Repository, operation: Operation) -> None:
-    """Do it; what is not possible now is left out."""
+    """Apply an operation, or skip it if it is impossible in the current state."""
     word, text, number = operation
     path = parse(text, allow_system=True)
     content = repository.store_small(b"%d" % number)
@@ -53,7 +53,7 @@ def perform(repository: Repository, operation: Operation) -> None:
 
 @dataclass
 class Tree:
-    """What an AeorDB node keeps: files and links apart, and here folders, too."""
+    """The state that an AeorDB node stores (files and symlinks separately), plus folders."""
 
     files: dict[str, str] = field(default_factory=dict)
     links: dict[str, str] = field(default_factory=dict)
@@ -61,7 +61,7 @@ class Tree:
 
     @classmethod
     def of(cls, repository: Repository, *, system: bool) -> "Tree":
-        """All that is live."""
+        """Build the tree of all live entries."""
         tree = cls()
         with repository.view() as view:
             for key, data in view.walk(system=system):
@@ -79,7 +79,7 @@ class Tree:
         return Tree(dict(self.files), dict(self.links), set(self.folders))
 
     def apply(self, reply: DiffReply) -> None:
-        """Apply one answer in the order in which AeorDB does."""
+        """Apply one response in the same order as AeorDB."""
         told = reply.changes
         for file in (*told.files_added, *told.files_modified):
             self.files[file.path] = file.content_hash or ""
@@ -95,7 +95,7 @@ class Tree:
 
 @dataclass
 class JsonReader:
-    """Echoes the token it was given."""
+    """A JSON client that sends back the token from the previous response."""
 
     repository: Repository
     sieve: ReaderFilter = field(default_factory=ReaderFilter)
@@ -104,7 +104,7 @@ class JsonReader:
     tree: Tree = field(default_factory=Tree)
 
     def turn(self) -> DiffReply:
-        """Ask once."""
+        """Request and apply one page."""
         facts = {"repository": self.repository, "seal_secret": SECRET, "cluster": ""}
         node: Any = SimpleNamespace(**facts)
         asked = DiffRequest()
@@ -124,7 +124,7 @@ class JsonReader:
 
 @dataclass
 class FrameReader:
-    """Another node, which keeps entries by key."""
+    """A peer node that reads frames and stores entries by key."""
 
     repository: Repository
     sieve: ReaderFilter = field(
@@ -135,7 +135,7 @@ class FrameReader:
     told: list[bytes] = field(default_factory=list)
 
     def turn(self) -> DiffEnd:
-        """Ask once."""
+        """Request and apply one page."""
         cursor = None if self.cursor is None else parse_cursor(self.cursor)
         _, items, end = read_frames(diff._frames(self.repository, cursor, self.sieve)[0])
         for key, data in items:
@@ -150,7 +150,7 @@ class FrameReader:
 
 
 def read_frames(body: bytes) -> tuple[DiffHeader, list[Item], DiffEnd]:
-    """Take an answer apart."""
+    """Split a response into its header, items and end frame."""
     decoder = Decoder()
     frames = decoder.feed(body)
     decoder.finish()
@@ -174,6 +174,6 @@ def everything(repository: Repository) -> dict[bytes, Entry]:
 
 
 def told(answer: dict[str, Any]) -> dict[str, list[str]]:
-    """The paths in a diff, by their kinds of change."""
+    """Return the paths in a diff, grouped by kind of change."""
     changes = answer["changes"].items()
     return {kind: [one["path"] for one in found] for kind, found in changes if found}

@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 PATIENCE_S = 20.0
 NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-"""For clients that speak no TLS; else each reads all authorities of the machine."""
+"""For clients that use no TLS. Otherwise each client loads all system CA certificates."""
 
 
 @dataclass
 class Event:
-    """One block of a stream; a mark has no kind, a sealed one no number."""
+    """One block of a stream. A position marker has no kind, and an opaque id has no number."""
 
     id: int | None
     kind: str | None
@@ -35,7 +35,7 @@ class Event:
 
 @dataclass
 class Stream:
-    """What a client reads."""
+    """An event stream, as a client reads it."""
 
     response: httpx.Response
     _blocks: AsyncIterator[str]
@@ -49,13 +49,13 @@ class Stream:
         return event
 
     async def of(self, kind: str | None) -> Event:
-        """The next block of a kind; others are passed over."""
+        """Return the next block of a kind, skipping all others."""
         while (event := await self.event()).kind != kind:
             pass
         return event
 
     async def rest(self) -> list[Event]:
-        """Everything up to the end of the stream, which must come."""
+        """Read all remaining events. The stream must end before the timeout."""
         async with asyncio.timeout(PATIENCE_S):
             return [_parse(block) async for block in self._blocks]
 
@@ -79,13 +79,13 @@ async def _blocks(response: httpx.Response) -> AsyncIterator[str]:
         assert "\r" not in text
         *whole, rest = (rest + text).split("\n\n")
         for block in whole:
-            if block != ":":  # only says that the connection is there
+            if block != ":":  # a keep-alive comment
                 yield block
 
 
 @dataclass
 class Served:
-    """A node that can be reached."""
+    """A node that listens on a socket."""
 
     here: "Running"
     url: str
@@ -98,14 +98,14 @@ class Served:
     async def call(
         self, method: str, url: str, token: str | None = None, **fields: Any
     ) -> httpx.Response:
-        """Make a request without the socket, as root unless ``token`` says as whom."""
+        """Send a request without the socket, as root unless ``token`` is given."""
         return await self.here.client(token).request(method, url, **fields)
 
     @asynccontextmanager
     async def listen(
         self, path: str, token: str | None = None, asked: object = None, **headers: str
     ) -> AsyncIterator[Stream]:
-        """Open a stream; ``asked`` is the JSON of one that is opened by POST."""
+        """Open a stream. If ``asked`` is given, it is sent as the JSON body of a POST."""
         bearer = self.here.token if token is None else token
         fields = {"Authorization": f"Bearer {bearer}"} if bearer else {}
         async with (
@@ -127,7 +127,7 @@ async def served(here: "Running", **settings: Any) -> AsyncIterator[Served]:
         here.app, lifespan="off", log_config=None, proxy_headers=False, **settings
     )
     server = uvicorn.Server(config)
-    # Named, because asyncio turns Nagle's algorithm off only where the protocol is.
+    # The protocol is explicit, because only then does asyncio turn off Nagle's algorithm.
     with socket.socket(proto=socket.IPPROTO_TCP) as door:
         door.bind(("127.0.0.1", 0))
         port = door.getsockname()[1]

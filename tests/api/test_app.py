@@ -1,4 +1,4 @@
-"""What every request passes: names, routes, the gate, errors as JSON."""
+"""Handling common to all requests: request ids, routing, the startup gate, JSON errors."""
 
 import asyncio
 import errno
@@ -94,7 +94,7 @@ def test_no_answer_may_be_kept_by_a_cache_that_others_use(call: Browser) -> None
     for url in ("/files", "/files/a", "/files/no", "/dav/", "/sync/status", "/nothing"):
         for reply in (call("GET", url), call("GET", url, token=""), call("HEAD", url)):
             assert reply.headers.get_list("cache-control") == ["private, no-cache"], url
-    # With a token in the URL, by no cache at all.
+    # A response to a URL that contains a token must not be cached at all.
     for url in ("/files", "/files/a"):
         reply = call("GET", f"{url}?token={call.here.token}", token="")
         assert (reply.status_code, reply.headers.get_list("cache-control")) == (200, ["no-store"])
@@ -105,7 +105,7 @@ def test_no_answer_may_be_kept_by_a_cache_that_others_use(call: Browser) -> None
 
 # Errors
 def fail(call: Browser, error: Exception) -> httpx.Response:
-    """The answer of a handler that raises an error."""
+    """Return the response of a handler that raises ``error``."""
 
     async def handler(_call: Call) -> Response:
         raise error
@@ -164,7 +164,7 @@ def test_a_body_that_an_editor_saved_may_have_a_byte_order_mark_but_no_code_page
         parse_body(body.encode("latin-1"), dict)
 
 
-# The gate
+# The startup gate
 async def test_while_starting_only_health_answers() -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))

@@ -1,4 +1,4 @@
-"""`/blobs/*` as clients see it: chunks are sent, asked for, made of others, and read."""
+"""`/blobs/*` as clients see it: uploading, checking, patching and reading chunks."""
 
 import base64
 import os
@@ -218,7 +218,7 @@ def test_a_chunk_is_read_by_its_name_and_a_file_by_its_identity(call: Browser) -
     assert [call.status("GET", f"/blobs/{one}") for one in (unknown, "xyz")] == [404, 400]
 
 
-# Stretches, which the node cuts for a client that is slow at it
+# Stretches: byte ranges that the node chunks for a client that is slow at chunking
 FILM = Random(1).randbytes(3_000_001)
 
 

@@ -1,4 +1,4 @@
-"""Uploads and chunks for callers bound by rules: exactly what they may read, or brought."""
+"""Callers restricted by rules can use only chunks that they may read or have uploaded."""
 
 import asyncio
 from pathlib import Path
@@ -37,7 +37,7 @@ def call(call: Browser) -> Browser:
 
 
 def readable(call: Browser, token: str, *chunks: bytes) -> list[bytes]:
-    """Those of some chunks that are sent, in both forms alike."""
+    """Return the chunks that the token can download. JSON and frames must agree."""
     sent = in_json(call, names(*chunks), token=token)
     framed_chunks, missing = in_frames(call, [chunk_id(data) for data in chunks], token=token)
     assert sorted(data for _, data in sent) == sorted(data for _, data in framed_chunks)

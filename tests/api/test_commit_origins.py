@@ -1,4 +1,4 @@
-"""A node believes the origins in a commit only as far as the client could have moved things."""
+"""A node accepts the origins in a commit only for moves that the client could have made."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""`POST /blobs/commit`: files are made of chunks, all in one step or none."""
+"""`POST /blobs/commit`: files are assembled from chunks and committed atomically."""
 
 import asyncio
 import threading
@@ -24,7 +24,7 @@ from tests.support.loops import until
 from tests.support.repositories import entry_at, put
 
 PARTS = [b"%04d" % number * 1000 for number in range(40)]
-"""More chunks than an entry names itself."""
+"""More chunks than an entry stores inline."""
 
 
 def test_missing_chunks_are_named(common: Browser) -> None:
@@ -108,7 +108,7 @@ def test_a_date_that_no_version_can_have_becomes_the_nearest(common: Browser) ->
 
 
 def test_what_has_not_come_here_yet_cannot_be_deleted_here(common: Browser) -> None:
-    """Its writer has the ETag of another node, which told this one nothing so far."""
+    """The client has an ETag from another node, whose version has not replicated here yet."""
     assert common("PUT", "/files/stays", content=b"1").status_code == 201
     base = print_etag(make_etag(common.here.node.seal_secret, "/a", ((4711, 1),)))
     reply = commit(common, deletes=[{"path": "/stays"}, {"path": "/a", "base": base}])
@@ -149,7 +149,7 @@ def test_a_type_is_guessed_where_none_is_stated(call: Browser) -> None:
 
 # Damage
 def damaged(call: Browser, name: bytes, **changes: object) -> Any:
-    """For a ``with`` block, in which the store gives a chunk with other bytes."""
+    """Return a context manager in which the store returns wrong bytes for one chunk."""
     store, sound = call.repository.store, call.repository.store.peek
 
     def read(ids: list[bytes]) -> list:
@@ -194,15 +194,15 @@ def test_a_damaged_chunk_is_asked_for_again(call: Browser) -> None:
     assert call.read("/a") == b"onetwo"
 
 
-# Who stands where a commit begins is told where it ends, and misses nothing by that
+# A sender whose cursor is current receives the cursor after its commit, and misses no change
 class Sender:
-    """Somebody who follows the changes in /d, and commits there."""
+    """A client that follows the changes in /d and commits there."""
 
     def __init__(self, call: Browser, token: str | None) -> None:
         self.call, self.token = call, token
 
     def diff(self, since: str | None = None) -> tuple[str, set[str]]:
-        """The place of now, and the paths that changed since another."""
+        """Return the current cursor and the paths that changed after ``since``."""
         body = {"since_root_hash": since}
         told = self.call.json("POST", "/sync/diff", json=body, token=self.token)
         assert not told["more"]
@@ -235,7 +235,7 @@ def test_the_answer_says_where_its_sender_stands_and_what_came_unnamed(sender: S
     place = first["root_hash"]
     assert first["above"] == ["/d/so", "/d/so/far"]
     assert sender.diff(begin) == (place, {"/d/so", "/d/so/far", "/d/so/far/in"})
-    # What changes nothing leads to where it began.
+    # A commit that changes nothing returns the same cursor.
     assert sender.commit(place, new, on_conflict="keep")["root_hash"] == place != begin
     end = sender.commit(
         place,
