@@ -21,7 +21,7 @@ from tests.support.clock import FakeClock
 
 
 # Request ids
-def test_every_answer_has_an_id_and_one_that_was_sent_comes_back(common: Browser) -> None:
+def test_every_response_has_a_request_id_and_a_supplied_id_is_echoed(common: Browser) -> None:
     for url in ("/system/health", "/files/no", "/nothing"):
         assert UUID(common("GET", url).headers["x-request-id"]).version == 4, url
     for name in ("a-b/c:d", "x" * 128):
@@ -29,7 +29,7 @@ def test_every_answer_has_an_id_and_one_that_was_sent_comes_back(common: Browser
 
 
 @pytest.mark.parametrize("name", ["", "x" * 129, "a b", "a\tb", b"\xff", b"a\x01"])
-def test_an_id_that_could_do_harm_is_replaced(common: Browser, name: str | bytes) -> None:
+def test_unsafe_request_id_is_replaced(common: Browser, name: str | bytes) -> None:
     reply = common("GET", "/system/health", headers={"X-Request-Id": name})
     assert UUID(reply.headers["x-request-id"]).version == 4
 
@@ -50,7 +50,7 @@ def test_an_unknown_route_is_not_found_in_json(common: Browser, url: str) -> Non
         ("OPTIONS", "/files/a", "DELETE, GET, HEAD, PATCH, PUT"),
     ],
 )
-def test_a_wrong_method_is_told_the_right_ones(
+def test_wrong_method_returns_405_with_an_allow_header(
     common: Browser, method: str, url: str, allow: str
 ) -> None:
     reply = common(method, url)
@@ -58,14 +58,14 @@ def test_a_wrong_method_is_told_the_right_ones(
     assert reply.headers["allow"] == allow
 
 
-def test_slashes_in_front_are_one_and_a_file_may_be_named_as_an_endpoint(call: Browser) -> None:
+def test_leading_slashes_collapse_and_a_file_may_be_named_like_an_endpoint(call: Browser) -> None:
     assert call.status("PUT", "/files/copy", content=b"1") == 201
     for path in (b"//files/copy", b"///files///copy"):
         assert call.raw("GET", path).content == b"1"
     assert call.raw("GET", b"//system/health").status_code == 200
 
 
-def test_head_tells_what_get_would_and_sends_no_body(common: Browser) -> None:
+def test_head_returns_the_content_type_of_get_and_no_body(common: Browser) -> None:
     for url in ("/auth/keys", "/sync/status", "/versions/snapshots", "/metrics"):
         reply = common("HEAD", url)
         assert (reply.status_code, reply.content) == (200, b"")
@@ -73,7 +73,7 @@ def test_head_tells_what_get_would_and_sends_no_body(common: Browser) -> None:
     assert common("HEAD", "/system/events").status_code == 405
 
 
-def test_the_table_has_each_route_once_our_errors_only_and_few_open_routes() -> None:
+def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
     assert len({(row.method, row.path) for row in ENDPOINTS}) == len(ENDPOINTS)
     assert all(issubclass(kind, AeorError) for row in ENDPOINTS for kind in row.errors)
     assert {row.path for row in ENDPOINTS if row.access is Access.OPEN} <= {
@@ -89,7 +89,7 @@ def test_the_table_has_each_route_once_our_errors_only_and_few_open_routes() -> 
     }
 
 
-def test_no_answer_may_be_kept_by_a_cache_that_others_use(call: Browser) -> None:
+def test_responses_are_not_cacheable_by_shared_caches(call: Browser) -> None:
     call("PUT", "/files/a", content=b"one")
     for url in ("/files", "/files/a", "/files/no", "/dav/", "/sync/status", "/nothing"):
         for reply in (call("GET", url), call("GET", url, token=""), call("HEAD", url)):
@@ -126,7 +126,7 @@ def fail(call: Browser, error: Exception) -> httpx.Response:
         (OSError(errno.EIO, "secret detail"), 500, "INTERNAL_ERROR"),
     ],
 )
-def test_an_error_becomes_json_and_tells_nothing_it_must_not(
+def test_error_becomes_json_without_leaking_internal_details(
     common: Browser, error: Exception, status: int, code: str
 ) -> None:
     reply = fail(common, error)
@@ -144,7 +144,7 @@ def test_an_unexpected_error_is_logged(
 
 
 @pytest.mark.parametrize("url", ["/files/mkdir", "/files/copy", "/files/restore", "/auth/token"])
-def test_what_is_no_json_of_the_right_shape_and_size_is_refused(common: Browser, url: str) -> None:
+def test_malformed_mistyped_or_oversized_json_is_rejected(common: Browser, url: str) -> None:
     deep = b"[" * (limits.MAX_LOGIN_JSON if url == "/auth/token" else 100_000)
     for refusal, bodies in {
         (400, "INVALID_INPUT"): (b"", b"nul", b"\xff\xfe", deep, b'{"path":"a"'),
@@ -156,7 +156,7 @@ def test_what_is_no_json_of_the_right_shape_and_size_is_refused(common: Browser,
             assert (reply.status_code, reply.json()["code"]) == refusal, body[:20]
 
 
-def test_a_body_that_an_editor_saved_may_have_a_byte_order_mark_but_no_code_page() -> None:
+def test_json_body_may_have_a_byte_order_mark_but_not_be_latin_1() -> None:
     body = '{"label": "caf\u00e9"}'
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         assert parse_body(body.encode(encoding), dict) == {"label": "caf\u00e9"}, encoding
@@ -165,7 +165,7 @@ def test_a_body_that_an_editor_saved_may_have_a_byte_order_mark_but_no_code_page
 
 
 # The startup gate
-async def test_while_starting_only_health_answers() -> None:
+async def test_only_the_health_endpoint_responds_during_startup() -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))
     gate.report("joining", "Asking for admission.", 0.25)
@@ -184,7 +184,7 @@ async def test_while_starting_only_health_answers() -> None:
         assert (other.status_code, set(told)) == (503, set(body)), url
 
 
-async def test_a_page_that_listens_while_a_node_starts_or_stops_comes_again(call: Browser) -> None:
+async def test_event_stream_lets_a_browser_reconnect_during_startup_and_shutdown(call: Browser) -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))
     assert (await client.get("/sync/events")).status_code == 503
