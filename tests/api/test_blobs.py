@@ -57,7 +57,7 @@ def test_a_file_is_uploaded_as_aeordb_documents_it(call: Browser) -> None:
     assert (call.read("/a.txt"), call.read("/other name")) == (one + two, two)
 
 
-def test_a_chunk_is_refused_that_is_not_what_its_name_says_or_too_long(common: Browser) -> None:
+def test_chunk_with_a_wrong_hash_or_excessive_size_is_rejected(common: Browser) -> None:
     right, wrong = names(b"right", b"wrong")
     reply = common("PUT", f"/blobs/chunks/{right}", content=b"wrong")
     assert reply.status_code == 400
@@ -79,13 +79,13 @@ def test_an_empty_chunk_is_a_chunk_and_adds_nothing_to_a_file(call: Browser) -> 
 
 
 @pytest.mark.parametrize("name", ["zz", "a" * 63, "a" * 65, "g" * 64])
-def test_what_is_no_hash_is_refused(common: Browser, name: str) -> None:
+def test_malformed_hash_is_rejected(common: Browser, name: str) -> None:
     assert common("PUT", f"/blobs/chunks/{name}", content=b"x").status_code == 400
     assert common("POST", "/blobs/check", json={"hashes": [name]}).status_code == 400
     assert commit(common, {"path": "/a", "chunks": [name]}).status_code == 400
 
 
-def test_chunks_are_named_by_raw_ids_as_well_but_not_cut_off_or_twice(call: Browser) -> None:
+def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(call: Browser) -> None:
     one, two = chunk_id(b"one"), chunk_id(b"two")
     upload(call, b"one")
     asked = call("POST", "/blobs/check", content=two + one + two, headers=IDS)
@@ -104,7 +104,7 @@ def test_chunks_are_named_by_raw_ids_as_well_but_not_cut_off_or_twice(call: Brow
 
 
 # Batches
-def test_many_chunks_come_in_one_body_and_compressed_ones_as_they_are(call: Browser) -> None:
+def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: Browser) -> None:
     chunks = [os.urandom(100) for _ in range(50)]
     assert upload(call, *chunks, chunks[0]) == {"created": 50, "exists": 1}
     assert upload(call, *chunks) == {"created": 0, "exists": 50}
@@ -117,14 +117,14 @@ def test_many_chunks_come_in_one_body_and_compressed_ones_as_they_are(call: Brow
 
 
 @pytest.mark.parametrize("after", ["", chunk_id(b"before").hex(), "x"])
-def test_older_clients_may_say_which_chunk_stands_before(common: Browser, after: str) -> None:
+def test_after_parameter_of_older_clients_is_accepted(common: Browser, after: str) -> None:
     data = f"after {after}".encode()
     assert upload(common, data, params={"after": after}) == {"created": 1, "exists": 0}
     committed(common, file("/after", data))
     assert common.read("/after") == data
 
 
-def test_of_a_batch_with_a_wrong_chunk_or_without_end_the_rest_is_kept(call: Browser) -> None:
+def test_valid_chunks_of_a_corrupt_or_truncated_batch_are_stored(call: Browser) -> None:
     wrong = encode_chunk(chunk_id(b"right"), Codec.RAW, 5, b"wrong")
     body = framed(b"one", b"two").removesuffix(END) + wrong + END
     reply = call("POST", "/blobs/chunks", content=body, headers=FRAMES)
@@ -148,13 +148,13 @@ NO_BATCHES = {
 
 
 @pytest.mark.parametrize("name", NO_BATCHES)
-def test_a_body_that_is_no_batch_is_refused(common: Browser, name: str) -> None:
+def test_malformed_batch_body_is_rejected(common: Browser, name: str) -> None:
     for url in ("/blobs/chunks", "/blobs/commit"):
         reply = common("POST", url, content=NO_BATCHES[name], headers=FRAMES)
         assert (reply.status_code, {"error", "code"} - set(reply.json())) == (400, set()), url
 
 
-def test_who_takes_in_too_much_at_once_is_told_to_come_again(call: Browser) -> None:
+def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browser) -> None:
     budget = call.here.node.limits.budget
     left, budget.left = budget.left, 1000
     body = framed(b"x" * 5000)
@@ -171,7 +171,7 @@ def test_who_takes_in_too_much_at_once_is_told_to_come_again(call: Browser) -> N
     assert budget.left == left
 
 
-def test_a_body_without_end_of_one_small_chunk_is_stopped(call: Browser) -> None:
+def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Browser) -> None:
     async def body() -> AsyncIterator[bytes]:
         for piece in [HEADER, *[encode_chunk(chunk_id(b"x"), Codec.RAW, 1, b"x")] * 200]:
             yield piece
@@ -183,7 +183,7 @@ def test_a_body_without_end_of_one_small_chunk_is_stopped(call: Browser) -> None
     assert budget.left == 10_000
 
 
-def test_chunks_nobody_committed_go_after_a_day_and_are_asked_for_again(call: Browser) -> None:
+def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Browser) -> None:
     def needed_after(ms: int, *chunks: bytes) -> list[str]:
         call.here.wait(ms)
         call.here.node.files.collector.run()
@@ -201,7 +201,7 @@ def test_chunks_nobody_committed_go_after_a_day_and_are_asked_for_again(call: Br
     committed(call, file("/a", b"left"))
 
 
-def test_a_chunk_is_read_by_its_name_and_a_file_by_its_identity(call: Browser) -> None:
+def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: Browser) -> None:
     text = b"text " * 1000
     upload(call, b"one", text)
     name, unknown = names(text, b"x")
@@ -271,7 +271,7 @@ def recipe(new: bytes, *old: bytes) -> Delta:
 
 
 @pytest.mark.parametrize("has_rules", [False, True])
-def test_an_edited_chunk_is_made_of_the_old_one_and_is_its_makers_own(
+def test_recipe_builds_an_edited_chunk_that_its_sender_may_commit(
     held: Browser, *, has_rules: bool
 ) -> None:
     token = held.here.key(("/open/**", "crudl---")) if has_rules else None
@@ -281,7 +281,7 @@ def test_an_edited_chunk_is_made_of_the_old_one_and_is_its_makers_own(
     assert held.read("/open/new", token=token) == NEW
 
 
-def test_nobody_learns_of_chunks_he_may_not_read_and_a_reader_makes_none(held: Browser) -> None:
+def test_recipes_hide_unreadable_chunks_and_need_write_permission(held: Browser) -> None:
     token = held.here.key(("/open/**", "crudl---"))
     assert parts(held, OLD, SECRET, token=token) == {chunk_id(OLD): chunk_signature(OLD)}
     unknown = recipe(NEW, OLD)._replace(bases=(b"?" * 32,))
@@ -291,7 +291,7 @@ def test_nobody_learns_of_chunks_he_may_not_read_and_a_reader_makes_none(held: B
     assert make(held, recipe(NEW, OLD), token=held.here.key(("**", "-r--l---"))).status_code == 403
 
 
-def test_what_makes_something_else_is_refused_and_nothing_of_it_is_stored(held: Browser) -> None:
+def test_invalid_recipe_is_rejected_and_stores_nothing(held: Browser) -> None:
     good = recipe(NEW, OLD)
     hostile = [
         good._replace(bases=(chunk_id(SECRET),)),
@@ -308,7 +308,7 @@ def test_what_makes_something_else_is_refused_and_nothing_of_it_is_stored(held: 
     assert make(held, good).json() == {"made": 1, "refused": []}
 
 
-def test_what_is_no_list_of_recipes_or_of_ids_is_refused(held: Browser) -> None:
+def test_malformed_recipe_list_or_id_list_is_rejected(held: Browser) -> None:
     good = encode_recipe(recipe(NEW, OLD))
     for body in (b"", END, HEADER, good + END, framed(b"x"), HEADER + good, b"x" * 99):
         assert held.status("POST", "/blobs/recipes", content=body, headers=FRAMES) == 400, body
