@@ -60,7 +60,7 @@ def test_a_key_gets_the_chunks_of_what_it_may_read_now_and_no_others(call: Brows
     assert readable(call, token, *asked) == [b"loser", b"winner"]
 
 
-def test_the_example_of_the_seed_works_as_it_is_printed_for_a_long_file_too(call: Browser) -> None:
+def test_restricted_key_can_diff_and_fetch_a_file_with_many_chunks(call: Browser) -> None:
     parts = [b"%06d" % number * 500 for number in range(300)]
     upload(call, *parts)
     committed(call, file("/open/a", *parts))
@@ -72,7 +72,7 @@ def test_the_example_of_the_seed_works_as_it_is_printed_for_a_long_file_too(call
     assert [found[name] for name in diff["changes"]["files_added"][0]["chunk_hashes"]] == parts
 
 
-def test_what_a_diff_told_can_be_fetched_although_it_was_replaced(call: Browser) -> None:
+def test_chunks_listed_in_a_diff_can_be_fetched_after_the_file_is_replaced(call: Browser) -> None:
     token = call.here.key(READER)
     call("POST", "/sync/diff", json={}, token=token)
     put(call.repository, "/open/a", b"two")
@@ -93,7 +93,7 @@ def test_blobs_are_read_by_the_same_rules(call: Browser) -> None:
 
 
 # Uploading
-def test_a_key_commits_what_it_may_read_sent_before_or_sends_along(call: Browser) -> None:
+def test_key_commits_readable_previously_uploaded_or_attached_chunks(call: Browser) -> None:
     token = call.here.key(WRITER)
     upload(call, b"two", token=token)
     asked = (b"one", b"two", b"three")
@@ -106,7 +106,7 @@ def test_a_key_commits_what_it_may_read_sent_before_or_sends_along(call: Browser
         assert commit_framed(call, [file("/open/c", b"three")], [b"three"]).status_code == 200
 
 
-def test_what_it_brought_is_remembered_across_a_restart_and_for_a_day(
+def test_chunk_uploads_of_a_key_are_remembered_across_a_restart_for_a_day(
     loop: asyncio.Runner, tmp_path: Path
 ) -> None:
     wall = FakeClock()
@@ -119,7 +119,7 @@ def test_what_it_brought_is_remembered_across_a_restart_and_for_a_day(
         assert check(call, b"one", token=token) == ([], names(b"one"))
 
 
-def test_to_know_a_hash_gives_no_right_to_its_bytes(call: Browser) -> None:
+def test_knowing_a_hash_gives_no_access_to_the_chunk(call: Browser) -> None:
     token = call.here.key(WRITER)
     for data in (b"hidden", b"unknown"):
         [name] = names(data)
@@ -136,7 +136,7 @@ def test_to_know_a_hash_gives_no_right_to_its_bytes(call: Browser) -> None:
     assert call.read("/open/b") is None
 
 
-def test_who_brings_the_bytes_may_commit_them_and_hears_of_no_other_who_did(call: Browser) -> None:
+def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(call: Browser) -> None:
     token, other = call.here.key(WRITER), call.here.key(WRITER)
     for status in (201, 200):
         url = f"/blobs/chunks/{names(b'hidden')[0]}"
@@ -170,7 +170,7 @@ def test_who_brings_the_bytes_may_commit_them_and_hears_of_no_other_who_did(call
         ("crudl--", "folders", "/unknown", 404),
     ],
 )
-def test_a_commit_keeps_to_the_rules_and_tells_nothing(
+def test_commit_enforces_key_rules_without_revealing_hidden_paths(
     common: Browser, flags: str, kind: str, path: str, status: int
 ) -> None:
     top = f"/{uuid4().hex}"
@@ -185,7 +185,7 @@ def test_a_commit_keeps_to_the_rules_and_tells_nothing(
         assert common.repository.head == before
 
 
-def test_what_is_hidden_in_a_folder_stays_when_the_folder_is_deleted(call: Browser) -> None:
+def test_deleting_a_folder_preserves_files_hidden_from_the_caller(call: Browser) -> None:
     put_many(call.repository, ["/open/f/secret/x", "/open/f/a"])
     token = call.here.key(("/open/f/secret{,/**}", "--------"), WRITER)
     reply = commit(call, deletes=[{"path": "/open/f"}], token=token)
@@ -194,7 +194,7 @@ def test_what_is_hidden_in_a_folder_stays_when_the_folder_is_deleted(call: Brows
     assert call.read("/open/f/secret/x") == b"x"
 
 
-def test_root_gets_no_chunk_of_the_system_namespace_by_way_of_a_file(call: Browser) -> None:
+def test_root_cannot_read_system_chunks_by_committing_them_as_a_file(call: Browser) -> None:
     call.here.make_key(label="a secret label")
     repository = call.repository
     hidden = sorted(call.run(call.here.node.files.chunk_access.hidden()))
