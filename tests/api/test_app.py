@@ -184,7 +184,9 @@ async def test_only_the_health_endpoint_responds_during_startup() -> None:
         assert (other.status_code, set(told)) == (503, set(body)), url
 
 
-async def test_event_stream_lets_a_browser_reconnect_during_startup_and_shutdown(call: Browser) -> None:
+async def test_event_stream_lets_a_browser_reconnect_during_startup_and_shutdown(
+    call: Browser,
+) -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))
     assert (await client.get("/sync/events")).status_code == 503

@@ -38,7 +38,7 @@ def test_missing_chunks_are_named(common: Browser) -> None:
 @pytest.mark.parametrize(
     "wrong", [{"size": 4}, {"size": 0}, {"content_hash": content_hash(b"twoone").hex()}]
 )
-def test_what_is_said_of_a_file_is_checked(
+def test_declared_size_and_content_hash_are_verified(
     common: Browser, wrong: dict[str, object], chunks: list[bytes]
 ) -> None:
     files = [file("/ok", b"one"), file("/bad", *chunks, **wrong)]
@@ -47,7 +47,7 @@ def test_what_is_said_of_a_file_is_checked(
         assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (400, "/bad", None)
 
 
-def test_a_file_of_more_chunks_than_any_needs_is_refused(call: Browser) -> None:
+def test_file_split_into_too_many_small_chunks_is_rejected(call: Browser) -> None:
     crumbs = [b"%d" % number for number in range(100)]
     upload(call, *crumbs, b"x" * 200_000)
     assert commit(call, file("/crumbs", *crumbs)).status_code == 400
@@ -60,12 +60,14 @@ def test_a_file_of_more_chunks_than_any_needs_is_refused(call: Browser) -> None:
     ("path", "status"),
     [("/", 400), ("", 400), ("/a/", 400), ("/../b", 400), ("/.aeordb-system/x", 404)],
 )
-def test_bad_paths_refuse_the_whole_and_are_named(common: Browser, path: str, status: int) -> None:
+def test_bad_path_rejects_the_whole_commit_and_is_reported(
+    common: Browser, path: str, status: int
+) -> None:
     reply = commit(common, file("/ok"), file(path))
     assert (reply.status_code, reply.json()["path"], common.read("/ok")) == (status, path, None)
 
 
-def test_a_commit_has_some_changes_not_too_many_and_each_path_once(call: Browser) -> None:
+def test_empty_or_oversized_commit_or_a_duplicate_path_is_rejected(call: Browser) -> None:
     upload(call, b"one", b"two")
     twice = commit(call, file("/a", b"one"), file("/a", b"two"))
     assert (twice.status_code, twice.json()["path"]) == (400, "/a")
@@ -79,7 +81,7 @@ def test_a_commit_has_some_changes_not_too_many_and_each_path_once(call: Browser
         committed(call, file("/a"), file("/b"))
 
 
-def test_everything_happens_in_one_step(call: Browser) -> None:
+def test_one_commit_applies_files_deletes_folders_and_symlinks_together(call: Browser) -> None:
     upload(call, b"one")
     committed(call, file("/old/a", b"one"), file("/kept", b"one"))
     before = call.repository.head.seq
@@ -99,7 +101,7 @@ def test_everything_happens_in_one_step(call: Browser) -> None:
     assert len(call.repository.changes(before, 100)) == call.repository.head.seq - before
 
 
-def test_a_date_that_no_version_can_have_becomes_the_nearest(common: Browser) -> None:
+def test_out_of_range_mtime_is_clamped(common: Browser) -> None:
     upload(common, b"one")
     far = {"mtime_ns": (1 << 63) - 1}
     links = [{"path": "/link", "target": "late", **far}]
@@ -107,7 +109,7 @@ def test_a_date_that_no_version_can_have_becomes_the_nearest(common: Browser) ->
     assert common("HEAD", "/files/late").headers["x-aeorsync-mtime"] == "4611686018427.387903"
 
 
-def test_what_has_not_come_here_yet_cannot_be_deleted_here(common: Browser) -> None:
+def test_deleting_a_version_that_has_not_replicated_yet_is_stale(common: Browser) -> None:
     """The client has an ETag from another node, whose version has not replicated here yet."""
     assert common("PUT", "/files/stays", content=b"1").status_code == 201
     base = print_etag(make_etag(common.here.node.seal_secret, "/a", ((4711, 1),)))
@@ -117,7 +119,7 @@ def test_what_has_not_come_here_yet_cannot_be_deleted_here(common: Browser) -> N
     assert common("GET", "/files/stays").status_code == 200
 
 
-def test_a_refused_change_undoes_all_of_them_and_is_named(call: Browser) -> None:
+def test_rejected_change_rolls_back_the_commit_and_is_reported(call: Browser) -> None:
     committed(call, file("/folder/a"), file("/file"))
     for kind, change in (
         ("deletes", {"path": "/folder"}),
@@ -133,7 +135,7 @@ def test_a_refused_change_undoes_all_of_them_and_is_named(call: Browser) -> None
         assert (reply.json()["path"], call.read("/other")) == (change["path"], None)
 
 
-def test_a_type_is_guessed_where_none_is_stated(call: Browser) -> None:
+def test_content_type_is_guessed_if_none_is_given(call: Browser) -> None:
     texts = {"/a.json": b"{}", "/b": b"words", "/c": b"\0\1", "/d.bin": b"words"}
     upload(call, *texts.values())
     files = [file(path, data) for path, data in texts.items()]
@@ -158,7 +160,7 @@ def damaged(call: Browser, name: bytes, **changes: object) -> Any:
     return patch.multiple(store, chunks=read, peek=read)
 
 
-def test_a_long_file_is_proven_by_its_own_hash_and_a_wrong_part_is_found(call: Browser) -> None:
+def test_large_file_is_verified_by_content_hash_and_a_bad_chunk_is_found(call: Browser) -> None:
     upload(call, *PARTS)
     with patch.object(FileReader, "hash_of", side_effect=AssertionError("chunk by chunk")):
         committed(call, file("/right", *PARTS))
@@ -172,7 +174,7 @@ def test_a_long_file_is_proven_by_its_own_hash_and_a_wrong_part_is_found(call: B
     assert (reply.status_code, reply.json()["missing"]) == (400, names(PARTS[33]))
 
 
-def test_a_damaged_list_of_chunks_is_noticed_and_made_anew(call: Browser) -> None:
+def test_damaged_chunk_list_is_detected_and_rebuilt(call: Browser) -> None:
     upload(call, *PARTS)
     committed(call, file("/a", *PARTS))
     content = entry_at(call.repository, "/a").versions[0].content
@@ -183,7 +185,7 @@ def test_a_damaged_list_of_chunks_is_noticed_and_made_anew(call: Browser) -> Non
     assert call.read("/a") == call.read("/b") == b"".join(PARTS)
 
 
-def test_a_damaged_chunk_is_asked_for_again(call: Browser) -> None:
+def test_damaged_chunk_is_requested_again(call: Browser) -> None:
     upload(call, b"one", b"two")
     with damaged(call, chunk_id(b"one"), data=b"bad"):
         reply = commit(call, file("/a", b"one", b"two"))
@@ -228,7 +230,7 @@ def sender(request: pytest.FixtureRequest, call: Browser) -> Sender:
     return Sender(call, call.here.make_key(user_id=uuid4(), rules=rules)[0])
 
 
-def test_the_answer_says_where_its_sender_stands_and_what_came_unnamed(sender: Sender) -> None:
+def test_commit_returns_the_new_cursor_and_implicitly_created_folders(sender: Sender) -> None:
     begin = sender.place()
     new = file("/d/so/far/in", b"one", base="", mtime_ns=5)
     first = sender.commit(begin, new, on_conflict="keep")
@@ -247,7 +249,7 @@ def test_the_answer_says_where_its_sender_stands_and_what_came_unnamed(sender: S
     assert sender.diff(place) == (end, {"/d/folder", "/d/link", "/d/one"})
 
 
-def test_who_has_not_heard_of_everything_or_names_no_place_is_to_ask(sender: Sender) -> None:
+def test_commit_returns_no_cursor_for_an_outdated_or_invalid_cursor(sender: Sender) -> None:
     for where in ("/d/two", "/hidden"):
         begin = sender.place()
         put(sender.call.repository, where, b"meanwhile")
@@ -256,7 +258,7 @@ def test_who_has_not_heard_of_everything_or_names_no_place_is_to_ask(sender: Sen
         assert sender.commit(since, file(f"/d/{at}", b"one"))["root_hash"] == "", at
 
 
-def test_who_leaves_a_conflict_or_writes_over_a_deletion_is_to_ask(sender: Sender) -> None:
+def test_commit_returns_no_cursor_after_a_conflict_or_overwritten_deletion(sender: Sender) -> None:
     reply = sender.commit(sender.place(), file("/d/two", b"one", base=""))
     assert (reply["files"][0]["conflict"], reply["root_hash"]) == (True, "")
     commit(sender.call, deletes=[{"path": "/d/one"}])
@@ -265,7 +267,7 @@ def test_who_leaves_a_conflict_or_writes_over_a_deletion_is_to_ask(sender: Sende
     assert (reply["files"][0]["conflict"], reply["root_hash"]) == (False, "")
 
 
-def test_where_an_unnamed_folder_came_for_what_was_deleted_is_to_be_asked(sender: Sender) -> None:
+def test_commit_returns_no_cursor_if_an_implicit_folder_replaces_a_file(sender: Sender) -> None:
     reply = sender.commit(sender.place(), file("/d/one/in", b"one"), deletes=[{"path": "/d/one"}])
     assert reply["root_hash"] == ""
     begin, named = sender.place(), [{"path": "/d/two"}]
@@ -273,7 +275,7 @@ def test_where_an_unnamed_folder_came_for_what_was_deleted_is_to_be_asked(sender
     assert reply["root_hash"] == sender.diff(begin)[0]
 
 
-def test_who_shares_a_commit_with_others_is_to_ask(call: Browser) -> None:
+def test_commit_returns_no_cursor_if_batched_with_other_writers(call: Browser) -> None:
     upload(call, b"mine", b"theirs")
     begin = call("POST", "/sync/diff", json={}).json()["root_hash"]
     call("PUT", "/files/brief", content=b"brief")
