@@ -264,7 +264,7 @@ def parse_query(text: str) -> tuple[Word, ...]:
         elif folded:
             found[Word(folded, "start" if word.endswith("*") else "word")] = None
     if not found:
-        raise BadRequestError("q has to have a letter or a digit")
+        raise BadRequestError("q must contain a letter or a digit")
     if len(found) > MAX_WORDS:
         raise BadRequestError(f"q has more than {MAX_WORDS} words")
     return tuple(found)

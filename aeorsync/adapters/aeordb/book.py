@@ -109,7 +109,10 @@ class AeordbPeerBook:
             )
             self._prepare(path)
         except sqlite3.OperationalError as error:
-            text = f"{path} cannot be opened: {error}; keep it, and check the disk and the rights"
+            text = (
+                f"{path} cannot be opened: {error}; keep the file, and check the disk and the "
+                "permissions"
+            )
             raise UnavailableError(text) from error
         except sqlite3.DatabaseError as error:
             raise CorruptError(f"{path} cannot be read: {error}; it may be removed") from error

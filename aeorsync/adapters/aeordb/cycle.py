@@ -229,7 +229,7 @@ async def observe(context: AeordbContext, followed: PullProgress) -> tuple[Aeord
             return response, False
         response = _check(context, await context.remote.diff(None, current))
     if followed.listing and not await bridge.run(_lists_known_path, context, response):
-        _log.warning("peer has lost its data, and gets it again", peer=context.link.address)
+        _log.warning("peer has lost its data; sending it again", peer=context.link.address)
         await bridge.run(context.book.reset_peer, context.link.id)
     return response, True
 

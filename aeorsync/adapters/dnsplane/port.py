@@ -67,7 +67,7 @@ class ClusterPort:
     async def serving(self, listeners: Sequence[socket.socket]) -> AsyncIterator[None]:
         """Accept connections on the given sockets until the block exits."""
         if listeners and not self._admin.token:
-            _log.warning("the cluster port lets nobody in: AEORSYNC_CLUSTER_TOKEN is not set")
+            _log.warning("the cluster port rejects all clients: AEORSYNC_CLUSTER_TOKEN is not set")
         servers = [
             await asyncio.start_server(self._connected, sock=one.dup()) for one in listeners
         ]
@@ -116,16 +116,16 @@ class ClusterPort:
         sender = snapshot.node_id
         try:
             if not self._senders.is_newer(snapshot):
-                _log.info("records known already", sender=sender, seq=snapshot.seq)
+                _log.info("records already imported", sender=sender, seq=snapshot.seq)
                 return
             records = snapshot.records or ()
             at_s = snapshot.timestamp_unix
             changed = import_snapshot(self._files, sender, records, at_s)
             self._senders.note(snapshot)
         except AeorError as error:
-            _log.warning("records not taken", sender=sender, reason=error.message)
+            _log.warning("records not imported", sender=sender, reason=error.message)
         else:
-            _log.info("records taken", sender=sender, records=len(records), changed=changed)
+            _log.info("records imported", sender=sender, records=len(records), changed=changed)
 
 
 async def _close(writer: StreamWriter) -> None:
@@ -158,7 +158,9 @@ class Session:
         except (asyncio.IncompleteReadError, TimeoutError, OSError):
             return  # the client disconnected or timed out
         except AeorError as error:
-            _log.warning("client of the cluster port cut off", caller=self.caller, reason=error)
+            _log.warning(
+                "cluster port client disconnected after an error", caller=self.caller, reason=error
+            )
             with suppress(OSError, TimeoutError):
                 await self._send(wire.encode(wire.Problem(error.message)))
 
@@ -259,7 +261,7 @@ class Admin:
         known = {urlsplit(url).netloc: url for url in urls}
         strange = [one for one in addresses if urlsplit(one).netloc not in known]
         if strange:
-            _log.info("no nodes of this cluster, so not linked", peers=strange)
+            _log.info("ignoring addresses that are not nodes of this cluster", peers=strange)
         return [known[urlsplit(one).netloc] for one in addresses if one not in strange]
 
 

@@ -56,9 +56,9 @@ class Portal:
         if self.is_elsewhere or threading.current_thread() is self._thread:
             work.close()
             raise RuntimeError(
-                "this was begun in another process; begin it anew in this one"
+                "this operation was started in another process; start it again in this process"
                 if self.is_elsewhere
-                else "a call cannot be made from inside of another one"
+                else "a call cannot be made from inside another call"
             )
         under_way = _PendingCall(work, self._running())
         try:
