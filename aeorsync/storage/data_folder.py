@@ -41,9 +41,9 @@ _DATABASE = "meta.sqlite3"
 _MOVED = "moved"
 """The file that records the data's new location. It applies once the database is renamed."""
 _KEY_REMEDY = (
-    "nothing was changed. Put it back from a backup, or have it from another node of the cluster:"
-    " aeorsync key export there, aeorsync key import here. If it is lost for good, go on with all"
-    " files as a cluster of its own: aeorsync leave -D DATA"
+    "nothing was changed. Put it back from a backup, or copy it from another node of the "
+    "cluster: aeorsync key export there, aeorsync key import here. If it is lost for good, "
+    "continue with all files as a cluster of its own: aeorsync leave -D DATA"
 )
 _KNOWN_FILES = {
     _UNSHOWN,
@@ -159,7 +159,7 @@ class DataFolder:
         try:
             return self.path.exists()
         except OSError as error:
-            raise _not_yet(f"{self.path} cannot be looked at: {error.strerror}") from error
+            raise _not_yet(f"{self.path} cannot be accessed: {error.strerror}") from error
 
     def check_initialized(self) -> None:
         """Check that a node has used this folder and can use it again. Changes nothing."""

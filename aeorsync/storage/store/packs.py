@@ -518,7 +518,7 @@ class Pending:
             with self.put_lock:
                 self._copy_to_new_pack()
         if self._failure is not None:
-            what = "see to the disk, then restart the node"
+            what = "check the disk, then restart the node"
             then = what if self._is_lost else "it is tried again by itself"
             raise UnavailableError(f"{self._failure}; nothing was changed; {then}")
 
@@ -526,7 +526,7 @@ class Pending:
         self._failure = f"the disk failed to keep what it had taken ({error.strerror})"
         self._retry_at = self._wall.monotonic() + self._pause_s
         self._pause_s = min(self._pause_s * 2, _MAX_PAUSE_S)
-        _log.error("nothing is written until the disk keeps it", reason=str(error))
+        _log.error("writes are suspended until the disk stores data reliably", reason=str(error))
 
     def _copy_to_new_pack(self) -> None:
         """Copy all pending chunks to a new pack, durably, or leave everything as it is."""
@@ -547,7 +547,7 @@ class Pending:
             with self._lock:
                 self._places.update({n: at for n, at in moved.items() if n in self._places})
             self._failure, self._pause_s = None, _PAUSE_S
-            _log.warning("the disk keeps what it takes again", chunks=len(moved))
+            _log.warning("the disk stores data reliably again", chunks=len(moved))
             return
         # A compaction may have copied chunks to the same packs. The count of failures tells it
         # not to rely on the copies.

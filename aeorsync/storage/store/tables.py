@@ -218,11 +218,11 @@ class Records:
                 *found,
                 *(("feed", f"row {seq} is damaged") for seq in changes),
                 *(
-                    ("feed", f"the place of root {_format_id(one)} in it is damaged")
+                    ("feed", f"the feed position of root {_format_id(one)} is damaged")
                     for one in roots
                 ),
                 *(
-                    ("database", f"when tree node {_format_id(n)} was made is damaged")
+                    ("database", f"the creation seq of tree node {_format_id(n)} is damaged")
                     for n in births
                 ),
             ]
