@@ -206,7 +206,7 @@ class Placement:
     def map(self, rule: Rule, without: AbstractSet[int] = _NOBODY) -> PlacementMap:
         """Return the placement map for a rule, optionally excluding some nodes."""
         known = self._now()
-        return known.made(rule, without) if without else known.map(rule)
+        return known.compute_map(rule, without) if without else known.map(rule)
 
     def _now(self) -> "_Known":
         facts, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
@@ -246,10 +246,10 @@ class _Known:
     def map(self, rule: Rule) -> PlacementMap:
         """Return the cached placement map for a rule."""
         if rule not in self._maps:
-            self._maps[rule] = self.made(rule, _NOBODY)
+            self._maps[rule] = self.compute_map(rule, _NOBODY)
         return self._maps[rule]
 
-    def made(self, rule: Rule, without: AbstractSet[int]) -> PlacementMap:
+    def compute_map(self, rule: Rule, without: AbstractSet[int]) -> PlacementMap:
         """Compute the placement map for a rule, also excluding the nodes in ``without``."""
         copies, zones = rule
         gone = self._failed | self.leaving | without
