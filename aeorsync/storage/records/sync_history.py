@@ -22,9 +22,9 @@ from aeorsync.runtime.log import get_logger
 
 KEEP_MS: Final = 30 * 24 * 3600 * 1000
 MAX_ROWS: Final = 500_000
-"""Most rows that are kept, about 60 MB."""
+"""Maximum number of retained rows, about 60 MB."""
 MAX_LIMIT: Final = 1000
-"""Most rows that `SyncHistory.rows` returns."""
+"""Maximum number of rows that `SyncHistory.rows` returns."""
 MEMORY: Final = ":memory:"
 
 Direction = Literal["pull", "push"]
@@ -110,17 +110,17 @@ class CycleRow(msgspec.Struct, frozen=True):
 
 
 class CycleSums(msgspec.Struct, frozen=True):
-    """Sums over the cycles with one peer in one direction that did not fail."""
+    """Totals of the cycles that did not fail, for one peer and one direction."""
 
     cycles: int = 0
     files: int = 0
     bytes: int = 0  # bytes of the chunks that were transferred, as they were sent
-    busy_ms: int = 0  # how long those took that transferred any
+    busy_ms: int = 0  # duration of the cycles that transferred data
     last_at: int = 0  # when the last one began, in milliseconds since the Unix epoch
 
 
 class SyncHistory:
-    """The history of one node. Blocking; safe from any thread; raises no errors of the disk."""
+    """The sync history of one node. Blocking and thread-safe; never raises disk errors."""
 
     def __init__(self, path: Path | None, now_ms: int = 0) -> None:
         """Open the file, or make a new one.
@@ -171,7 +171,7 @@ class SyncHistory:
         self._attempt(lambda db: db.execute(query, change), None)
 
     def add(self, cycles: Iterable[CycleRow]) -> None:
-        """Record cycles that have ended, all in one transaction; their ids are made anew."""
+        """Record finished cycles in one transaction, assigning new ids."""
         rows = [msgspec.structs.astuple(cycle)[1:] for cycle in cycles]
         # The query is made only of our own column names and question marks.
         query = f"INSERT INTO cycles ({_COLUMNS}) VALUES (NULL{', ?' * 10})"  # noqa: S608
@@ -225,7 +225,7 @@ class SyncHistory:
             self._is_silent = True
 
     def _attempt(self, work: Callable[[sqlite3.Connection], T], otherwise: T) -> T:
-        """Run ``work`` in one transaction; return ``otherwise`` if the database refuses."""
+        """Run ``work`` in one transaction; return ``otherwise`` on a database error."""
         with self._lock:
             try:
                 with self._db:
@@ -305,9 +305,9 @@ def _prepare(db: sqlite3.Connection) -> None:
 
 
 def _tidy(db: sqlite3.Connection, now_ms: int) -> bool:
-    """Remove rows that are too old or too many; return whether all of them are gone.
+    """Remove expired and excess rows, and return whether all of them were removed.
 
-    It removes at most `_BATCH` rows for each reason, so that no caller waits for long.
+    At most `_BATCH` rows of each kind are removed, so that no caller is blocked for long.
     """
     old = db.execute(
         "DELETE FROM cycles WHERE id IN"

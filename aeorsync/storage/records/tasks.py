@@ -26,7 +26,7 @@ MAX_WAITING: Final = 100
 MAX_ITEMS: Final = 100
 MAX_ID: Final = 64
 _MADE: Final = Note(CARE, "timetable", FLAG)
-"""The timetable has, or had, `DEFAULT_ITEMS`."""
+"""Flag that `DEFAULT_ITEMS` were added to the schedule."""
 
 Status = Literal["pending", "running", "completed", "failed", "cancelled", "interrupted"]
 OPEN: Final[tuple[Status, ...]] = ("pending", "running")
@@ -43,14 +43,14 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     started_at: int | None = None
     completed_at: int | None = None  # when it ended, with or without success
     error: str | None = None
-    # The present step in a word or two; for an ended task, the last one.
+    # A short name of the current step, or of the last step if the task has ended.
     checkpoint: str | None = None
     result: dict[str, Any] | None = None
-    cron: str | None = None  # id of the timetable's item that added it; None if a client did
+    cron: str | None = None  # id of its schedule item; None if added by a client
 
     @property
     def is_open(self) -> bool:
-        """Whether it has not ended."""
+        """Whether the task is pending or running."""
         return self.status in OPEN
 
 
@@ -58,7 +58,7 @@ _TASKS: Final = Notes("tasks", as_json(Task))
 
 
 class CronItem(msgspec.Struct, frozen=True, kw_only=True):
-    """An item of the timetable, which adds a task at regular times."""
+    """A schedule item, which adds a task at regular times."""
 
     id: str
     task_type: str  # the type of work, as `gc`
@@ -72,11 +72,11 @@ DEFAULT_ITEMS: Final = (
     CronItem(id="cleanup", task_type="cleanup", schedule="0 * * * *"),
     CronItem(id="gc", task_type="gc", schedule="0 3 * * *"),
 )
-"""The timetable of a new node."""
+"""The schedule of a new node."""
 
 
 class TaskBook:
-    """The tasks of one node. Blocking; one thread at a time may use it."""
+    """The tasks of one node. Blocking and not thread-safe."""
 
     def __init__(self, repository: PlainRepository, now_ms: int) -> None:
         """Read all tasks; mark those as interrupted that were running when the node stopped."""
@@ -126,7 +126,7 @@ class TaskBook:
 
 
 class CronBook:
-    """The timetable of one node. Blocking; one thread at a time may use it."""
+    """The schedule of one node. Blocking and not thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
         """Read all items; a new node gets `DEFAULT_ITEMS`."""

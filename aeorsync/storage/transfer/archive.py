@@ -76,7 +76,7 @@ class ArchiveEncoder:
         return self._frame(encode_chunk(chunk.id, Codec(chunk.codec), chunk.size, data))
 
     def entries(self, items: Items) -> bytes:
-        """Return the frame of a page of entries, whose chunks came before."""
+        """Return the frame for a page of entries. Their chunks must already be encoded."""
         self._entries += len(items)
         return self._frame(encode(Kind.ENTRIES, msgspec.msgpack.encode(items)))
 
@@ -93,7 +93,7 @@ class ArchiveEncoder:
 
 
 class ArchiveWriter:
-    """Writes an archive to a file, which gets its name only when it is complete and durable."""
+    """Writes an archive to a temporary file, which is renamed once complete and durable."""
 
     def __init__(self, path: Path) -> None:
         """Begin an archive. Raises `ConflictError` if the file exists already."""
@@ -114,7 +114,7 @@ class ArchiveWriter:
             raise self._refused(error) from error
 
     def finish(self) -> int:
-        """Give the archive its name, durably; return its size in bytes."""
+        """Durably rename the archive to its final name, and return its size in bytes."""
         try:
             self._file.flush()
             sync_file(self._file.fileno())
@@ -125,7 +125,7 @@ class ArchiveWriter:
         except OSError as error:
             if self._staged.exists():
                 raise self._refused(error) from error
-            # The file has its name, but a crash may take the name away, so it is removed.
+            # The rename succeeded but may not survive a crash, so the file is removed.
             try:
                 self._path.unlink(missing_ok=True)
             except OSError:
@@ -135,8 +135,8 @@ class ArchiveWriter:
         return size
 
     def close(self) -> None:
-        """Remove what was not finished."""
-        # The caller has got the error of the write; a file left over has only a temporary name.
+        """Close the file, and remove it if the archive is unfinished."""
+        # The caller already has the write error, and a leftover file has only a temporary name.
         with contextlib.suppress(OSError):
             self._file.close()
         with contextlib.suppress(OSError):
@@ -153,7 +153,7 @@ class ArchiveWriter:
 
 
 class ArchiveReader:
-    """Reads an archive, and returns a frame only after its check."""
+    """Reads an archive, verifying each frame's checksum before returning it."""
 
     def __init__(self, path: Path) -> None:
         """Open the archive."""

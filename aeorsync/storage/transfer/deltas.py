@@ -1,8 +1,8 @@
-"""Makes deltas of chunks for a peer, and chunks of the deltas that a peer sends.
+"""Encodes chunks as deltas for a peer, and reconstructs chunks from a peer's deltas.
 
-A delta is sent if it has at most half the bytes of the stored chunk. Making one costs reading the
-delta bases, at most 1 MiB, and one fast search. So after several useless deltas, `Maker` tries
-only some of the next chunks.
+A delta is sent if it is at most half the size of the stored chunk. Encoding a delta costs one read
+of the delta bases, at most 1 MiB, and one fast search. After several useless deltas,
+`DeltaEncoder` therefore tries only some of the following chunks.
 """
 
 from collections.abc import Sequence
@@ -17,13 +17,13 @@ from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 
 MIN_SIZE: Final = 1024
-"""A smaller chunk is sent as it is."""
+"""Chunks smaller than this are sent without delta encoding."""
 _VAIN: Final = 8
-"""After this many useless deltas in a row, only one of this many chunks is tried."""
+"""After this many useless deltas in a row, only every nth chunk is tried, with this n."""
 
 
 class Maker:
-    """Makes deltas for one answer. One thread at a time may use it."""
+    """Encodes the deltas for one response. Not thread-safe."""
 
     def __init__(self, repository: Repository) -> None:
         self._repository = repository
@@ -74,7 +74,7 @@ def _made(repository: Repository, delta: Delta) -> StoredChunk:
 
 
 def _joined(found: Sequence[StoredChunk]) -> tuple[bytes, tuple[bytes, ...]]:
-    """Return the joined bytes of some chunks, and their ids, without the damaged ones."""
+    """Return the concatenated bytes and the ids of the given chunks, skipping damaged ones."""
     parts: list[bytes | memoryview] = []
     names: list[bytes] = []
     for chunk in found:

@@ -44,7 +44,7 @@ from aeorsync.storage.tree.views import NodeCache, View
 _PAGE_ITEMS = 500
 _PAGE_BYTES = 512 << 10
 _CHUNKS = 64
-"""Chunks that are borrowed from other nodes at a time."""
+"""Number of chunks borrowed from other nodes per batch."""
 
 log = get_logger(__name__)
 
@@ -56,7 +56,7 @@ class Exported:
     entries: int
     chunks: int
     size: int
-    forgotten: int  # deletions that a patch lacks, since the node has forgotten them
+    forgotten: int  # deletions missing from a patch; their tombstones are gone
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +225,7 @@ class _Source:
                     yield chunk
 
     def _chunk(self, key: bytes, name: bytes, *, is_placed: bool) -> StoredChunk:
-        """Return a chunk of the file at a key, checked; one of other nodes was borrowed before."""
+        """Return a verified chunk of a file. A remote chunk must already have been borrowed."""
         found = self.repository.store.peek([name])
         if not found and is_placed:
             found = self._borrowed(name)
@@ -236,7 +236,7 @@ class _Source:
         return found[0]
 
     def _borrowed(self, name: bytes) -> list[StoredChunk]:
-        """Return a chunk of another node; one that came damaged is borrowed once more."""
+        """Return a chunk from another node, retrying once if it arrived damaged."""
         borrowed = self.repository.borrowed
         found = borrowed.chunks([name])
         if found and not is_sound(found[0]):
@@ -264,7 +264,7 @@ def _live_files(entry: Entry) -> list[Content]:
 
 @contextmanager
 def _naming(key: bytes) -> Iterator[None]:
-    """Say which file is damaged."""
+    """Add the file's path to any `CorruptError` raised in the block."""
     try:
         yield
     except CorruptError as error:

@@ -49,7 +49,7 @@ _IMPORTED = "an import has brought its bytes again"
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    """What an import did."""
+    """The result of an import."""
 
     header: Header
     entries: int = 0  # number of entries in the archive
@@ -81,7 +81,7 @@ def import_archive(
             work.store_chunks()
             return work.apply(found)
         finally:
-            # Not before: the collection would take the chunks of all that is not joined yet.
+            # Report only now, or garbage collection would remove the chunks of unmerged entries.
             for purge in work.stirred.values():
                 report_purge_status(repository, purge, _IMPORTED)
 
@@ -96,8 +96,8 @@ class _Import:
     system: bool
     progress: Progress
     purges: Sequence[Purge]
-    before: View  # the tree when the import began, so that each reading leaves out the same
-    # By id, the purges that the archive has something of.
+    before: View  # the tree at the start, so that every pass skips the same versions
+    # The purges that cover a version in the archive, by id.
     stirred: dict[str, Purge] = field(default_factory=dict)
 
     def verify(self) -> Imported:
@@ -171,7 +171,7 @@ class _Import:
                 batch, size = [], 0
 
     def apply(self, found: Imported) -> Imported:
-        """Join the entries, one commit a page."""
+        """Merge the entries, with one commit per page."""
         changed = conflicts = 0
         for page in self._pages("applying"):
             applied = self.repository.apply(page, 0).result()
@@ -189,7 +189,7 @@ class _Both:
         self._store = repository.store
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
+        """See `ChunkSource`."""
         found: list[StoredChunk] = []
         for name in ids:
             place = self._catalog.find(name)
@@ -197,7 +197,7 @@ class _Both:
         return found
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
+        """See `ChunkSource`."""
 
 
 def _check(chunk: StoredChunk) -> None:
@@ -229,7 +229,7 @@ def _parse_entry(key: bytes, data: bytes) -> Entry:
 
 
 def _news(ours: Entry | None, theirs: Entry) -> list[Content]:
-    """Return the contents of files in their entry that are new to ours."""
+    """Return the contents of the file versions in ``theirs`` that are new to ``ours``."""
     known = () if ours is None else ours.versions
     return [
         version.content

@@ -36,20 +36,21 @@ from aeorsync.storage.store.movable import (
 )
 
 _PAGE: Final = 100_000
-"""Chunks after which the copies become durable."""
+"""Number of chunks copied between flushes of the target."""
 _BATCH: Final = 64
 _AT_ONCE: Final = 4
-"""Batches under way, since a bucket takes long to answer."""
+"""Number of concurrent batches, because a bucket has high latency."""
 _NODES: Final = 200
 
 
 class Move:
-    """One move. Blocking; no node may run with either store."""
+    """A move of a node's data between two stores. Blocking; neither store may be in use."""
 
     def __init__(self, source: Movable, target: Movable) -> None:
-        """Find out how far an earlier call got; see `require_source` for more errors.
+        """Determine the progress of an earlier attempt.
 
-        Raises `ConflictError` if the target has other data.
+        Raises `ConflictError` if the target contains other data. See `require_source` for other
+        errors.
         """
         require_source(source)
         self._source = source
@@ -74,7 +75,7 @@ class Move:
         ARRIVING.write(self._target, origin)
         size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
         self._target.room.require(size)
-        # A disk may have failed for a while only.
+        # The disk failure may have been temporary.
         self._source.retry({bytes.fromhex(name) for name in UNREAD.all(self._source)})
         damaged = self._copy_chunks(progress) + self._copy_nodes(progress)
         if damaged:
@@ -108,7 +109,7 @@ class Move:
             leave()
 
     def _has_arrived(self, rest: Metadata) -> bool:
-        """Whether the target gives back what it took; only then may the source go."""
+        """Whether the target returns the written metadata, so that the source may be disabled."""
         arrived = self._target.metadata()
         return (
             (arrived.head, arrived.answers) == (rest.head, rest.answers)
@@ -117,7 +118,7 @@ class Move:
         )
 
     def _has_all(self) -> bool:
-        """Whether an earlier call has completed the target, and nobody used the source since."""
+        """Whether an earlier attempt completed the target and the source is unused since."""
         source, target = self._source, self._target
         gone = GONE.read(target)
         if gone is not None:
