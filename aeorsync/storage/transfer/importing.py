@@ -130,7 +130,10 @@ class _Import:
     def _check_stamps(self, items: list[tuple[bytes, Entry]]) -> None:
         for key, entry in items:
             if self.repository.is_too_far_ahead(entry):
-                text = f"{format_tree_key(key)} was written in the future; check the clock of this machine"
+                text = (
+                    f"{format_tree_key(key)} was written in the future; check the clock of "
+                    "this machine"
+                )
                 raise BadRequestError(f"{text}; nothing was changed")
 
     def _pages(self, doing: str) -> Iterator[list[tuple[bytes, Entry]]]:
@@ -224,7 +227,10 @@ def _parse_entry(key: bytes, data: bytes) -> Entry:
             raise BadRequestError("the root is no entry")
         return parse_entry(data)
     except AeorError as error:
-        text = f"{format_tree_key(key)} in the file breaks a rule: {error.message}; nothing was changed"
+        text = (
+            f"{format_tree_key(key)} in the file breaks a rule: {error.message}; nothing was "
+            "changed"
+        )
         raise BadRequestError(text) from error
 
 
@@ -242,7 +248,10 @@ def _news(ours: Entry | None, theirs: Entry) -> list[Content]:
 
 
 def _incomplete(key: bytes, header: Header, error: CorruptError) -> CorruptError:
-    text = f"{format_tree_key(key)} cannot be had from this file: {error.message}; nothing was changed"
+    text = (
+        f"{format_tree_key(key)} cannot be had from this file: {error.message}; nothing was "
+        "changed"
+    )
     if header.base:
         text += f"; it is a patch to snapshot {header.base_name}: import that first"
     return CorruptError(text)
