@@ -234,7 +234,7 @@ class SyncHistory:
                 self._complain(error)
                 if getattr(error, "sqlite_errorcode", 0) & 0xFF in _BROKEN:
                     self._db.close()
-                    self._db = self._begin_anew(error)
+                    self._db = self._recreate_database(error)
                 return otherwise
             self._is_silent = False
             return result
@@ -250,9 +250,9 @@ class SyncHistory:
         except sqlite3.Error as error:
             if getattr(error, "sqlite_errorcode", 0) & 0xFF in _PASSING:
                 return _in_memory(error)
-            return self._begin_anew(error)
+            return self._recreate_database(error)
 
-    def _begin_anew(self, error: sqlite3.Error) -> sqlite3.Connection:
+    def _recreate_database(self, error: sqlite3.Error) -> sqlite3.Connection:
         """Rename the damaged file and make a new one."""
         if self._path is None:
             return _connect(MEMORY)
