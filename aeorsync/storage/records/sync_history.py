@@ -231,7 +231,7 @@ class SyncHistory:
                 with self._db:
                     result = work(self._db)
             except sqlite3.Error as error:
-                self._complain(error)
+                self._warn_once(error)
                 if getattr(error, "sqlite_errorcode", 0) & 0xFF in _BROKEN:
                     self._db.close()
                     self._db = self._recreate_database(error)
@@ -239,7 +239,7 @@ class SyncHistory:
             self._is_silent = False
             return result
 
-    def _complain(self, error: sqlite3.Error) -> None:
+    def _warn_once(self, error: sqlite3.Error) -> None:
         if not self._is_silent:
             self._is_silent = True
             _log.warning("ledger: a record of a cycle was lost, nothing else", reason=str(error))
