@@ -187,18 +187,18 @@ class ArchiveReader:
         """
         self._file.seek(0)
         running = blake3()
-        if self._take(len(MAGIC), running) != MAGIC:
+        if self._read_exactly(len(MAGIC), running) != MAGIC:
             raise BadRequestError(f"{self._path} is no export of aeorsync; nothing was changed")
         kind = None
         while kind is not Kind.END:
-            head = self._take(_HEAD.size, running)
+            head = self._read_exactly(_HEAD.size, running)
             number, length = _HEAD.unpack(head)
             if length > _MAX_FRAME:
                 raise self._altered()
             at = self._file.tell()
-            payload = self._take(length, running)
+            payload = self._read_exactly(length, running)
             expected = running.digest(length=_CHECK)
-            if self._take(_CHECK, running) != expected:
+            if self._read_exactly(_CHECK, running) != expected:
                 raise self._altered()
             try:
                 # The check was right, so an unknown kind comes from a newer aeorsync.
@@ -229,7 +229,7 @@ class ArchiveReader:
             raise self._newer()
         return header
 
-    def _take(self, size: int, running: blake3) -> bytes:
+    def _read_exactly(self, size: int, running: blake3) -> bytes:
         try:
             data = self._file.read(size)
         except OSError as error:
