@@ -204,7 +204,7 @@ class ArchiveReader:
                 # The check was right, so an unknown kind comes from a newer aeorsync.
                 first, kind = kind is None, Kind(number)
             except ValueError:
-                raise self._newer() from None
+                raise self._newer_format_error() from None
             if first != (kind is Kind.HEADER):
                 raise self._altered()
             yield at, Frame(kind, payload)
@@ -224,9 +224,9 @@ class ArchiveReader:
         try:
             header = msgspec.msgpack.decode(payload, type=Header)
         except UNREADABLE as error:
-            raise self._newer() from error
+            raise self._newer_format_error() from error
         if header.format != FORMAT:
-            raise self._newer()
+            raise self._newer_format_error()
         return header
 
     def _read_exactly(self, size: int, running: blake3) -> bytes:
@@ -244,7 +244,7 @@ class ArchiveReader:
         text = f"{self._path} was altered at or before byte {self._file.tell()}"
         return BadRequestError(f"{text}; nothing was changed")
 
-    def _newer(self) -> AeorError:
+    def _newer_format_error(self) -> AeorError:
         text = f"{self._path} was written by a newer aeorsync; upgrade this one"
         return BadRequestError(f"{text}; nothing was changed")
 
