@@ -111,7 +111,7 @@ class ArchiveWriter:
         try:
             self._file.write(data)
         except OSError as error:
-            raise self._refused(error) from error
+            raise self._write_error(error) from error
 
     def finish(self) -> int:
         """Durably rename the archive to its final name, and return its size in bytes."""
@@ -124,14 +124,14 @@ class ArchiveWriter:
             publish(self._staged, self._path)
         except OSError as error:
             if self._staged.exists():
-                raise self._refused(error) from error
+                raise self._write_error(error) from error
             # The rename succeeded but may not survive a crash, so the file is removed.
             try:
                 self._path.unlink(missing_ok=True)
             except OSError:
                 text = f"{self._path}: {error.strerror}; remove it, it may be gone after a crash"
                 raise UnavailableError(text) from error
-            raise self._refused(error) from error
+            raise self._write_error(error) from error
         return size
 
     def close(self) -> None:
@@ -146,7 +146,7 @@ class ArchiveWriter:
         if self._path.exists():
             raise ConflictError(f"{self._path} exists already; choose another name")
 
-    def _refused(self, error: OSError) -> UnavailableError:
+    def _write_error(self, error: OSError) -> UnavailableError:
         return UnavailableError(
             f"{self._path} cannot be written: {error.strerror}; nothing of it was kept"
         )
