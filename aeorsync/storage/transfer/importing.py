@@ -82,7 +82,7 @@ def import_archive(
             return work.apply(found)
         finally:
             # Report only now, or garbage collection would remove the chunks of unmerged entries.
-            for purge in work.stirred.values():
+            for purge in work.affected_purges.values():
                 report_purge_status(repository, purge, _IMPORTED)
 
 
@@ -98,7 +98,7 @@ class _Import:
     purges: Sequence[Purge]
     before: View  # the tree at the start, so that every pass skips the same versions
     # The purges that cover a version in the archive, by id.
-    stirred: dict[str, Purge] = field(default_factory=dict)
+    affected_purges: dict[str, Purge] = field(default_factory=dict)
 
     def verify(self) -> Imported:
         """Check the whole archive, and record the positions of its chunks."""
@@ -119,7 +119,7 @@ class _Import:
                 skipped += sum(not self._takes(key) for key, _ in items)
                 self._check_stamps(items)
                 for item in items:
-                    self.stirred |= {one.id: one for one in purges_of(self.purges, *item)}
+                    self.affected_purges |= {one.id: one for one in purges_of(self.purges, *item)}
             elif kind is Frame.END and payload != msgspec.msgpack.encode(End(entries, chunks)):
                 raise BadRequestError("the file does not hold what its end says")
         return Imported(header, entries, 0 if self.system else skipped)
@@ -137,7 +137,7 @@ class _Import:
                 raise BadRequestError(f"{text}; nothing was changed")
 
     def _pages(self, doing: str) -> Iterator[list[tuple[bytes, Entry]]]:
-        purges = [*self.stirred.values()]
+        purges = [*self.affected_purges.values()]
         for at, (kind, payload) in self.archive.frames():
             self.progress(doing, at, self.archive.size)
             if kind is Frame.ENTRIES:
