@@ -131,7 +131,7 @@ class SyncHistory:
         self._lock = threading.Lock()
         self._is_silent = False
         self._db = self._open()
-        is_tidy = self._attempt(lambda db: _tidy(db, now_ms), True)  # noqa: FBT003  # its result
+        is_tidy = self._attempt(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
         self._tidy_at = now_ms + (_DAY_MS if is_tidy else 0)
 
     def begin(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
@@ -139,7 +139,7 @@ class SyncHistory:
 
         def work(db: sqlite3.Connection) -> int:
             if now_ms >= self._tidy_at:
-                self._tidy_at = now_ms + (_DAY_MS if _tidy(db, now_ms) else 0)
+                self._tidy_at = now_ms + (_DAY_MS if _prune_rows(db, now_ms) else 0)
             cursor = db.execute(
                 "INSERT INTO cycles (peer, address, direction, started_at) VALUES (?, ?, ?, ?)",
                 (peer, address, direction, now_ms),
@@ -304,7 +304,7 @@ def _prepare(db: sqlite3.Connection) -> None:
         )
 
 
-def _tidy(db: sqlite3.Connection, now_ms: int) -> bool:
+def _prune_rows(db: sqlite3.Connection, now_ms: int) -> bool:
     """Remove expired and excess rows, and return whether all of them were removed.
 
     At most `_BATCH` rows of each kind are removed, so that no caller is blocked for long.
