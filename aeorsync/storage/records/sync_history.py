@@ -44,7 +44,7 @@ MAX_TEXT: Final = 500
 _BUSY_S: Final = 0.25
 """Seconds to wait for another process that has locked the file; then the row is dropped."""
 _BROKEN: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
-_PASSING: Final = {
+_TRANSIENT_ERRORS: Final = {
     sqlite3.SQLITE_BUSY,
     sqlite3.SQLITE_LOCKED,
     sqlite3.SQLITE_FULL,
@@ -248,7 +248,7 @@ class SyncHistory:
         try:
             return _connect(self._path or MEMORY)
         except sqlite3.Error as error:
-            if getattr(error, "sqlite_errorcode", 0) & 0xFF in _PASSING:
+            if getattr(error, "sqlite_errorcode", 0) & 0xFF in _TRANSIENT_ERRORS:
                 return _in_memory(error)
             return self._recreate_database(error)
 
