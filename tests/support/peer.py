@@ -15,7 +15,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.transfer.deltas import Maker
+from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReply, Hello, RootMoved, WakeReply
@@ -232,7 +232,7 @@ class FakePeer(httpx.AsyncBaseTransport):
 
     def _alike(self, wants: dict[bytes, tuple[bytes, ...]]) -> Frames:
         assert self.deltas is not None
-        maker = Maker(self.repository)
+        maker = DeltaEncoder(self.repository)
         sent: list[tuple[bytes, bytes | None]] = []
         for chunk in self.repository.stored_chunks(list(wants)):
             delta = maker.make(chunk, wants[chunk.id])

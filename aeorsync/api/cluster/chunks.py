@@ -48,7 +48,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.transfer.deltas import Maker
+from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire import framing, limits
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import WANTS_TYPE, Bases, encode_delta, parse_wants
@@ -282,7 +282,7 @@ def _select_reader(request: Request, repository: Repository, bases: Bases) -> _R
     if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN}:
         return _checked_batch
     if any(bases.values()):
-        return partial(_delta_batch, Maker(repository), bases)
+        return partial(_delta_batch, DeltaEncoder(repository), bases)
     return _frame_batch
 
 
@@ -341,7 +341,7 @@ def _frame_batch(
 
 
 def _delta_batch(
-    maker: Maker,
+    maker: DeltaEncoder,
     bases: Bases,
     repository: Repository,
     part: Sequence[bytes],

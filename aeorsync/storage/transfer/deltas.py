@@ -22,7 +22,7 @@ _VAIN: Final = 8
 """After this many useless deltas in a row, only every nth chunk is tried, with this n."""
 
 
-class Maker:
+class DeltaEncoder:
     """Encodes the deltas for one response. Not thread-safe."""
 
     def __init__(self, repository: Repository) -> None:

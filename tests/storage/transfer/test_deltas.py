@@ -13,7 +13,7 @@ from aeorsync.runtime.compression import apply_delta, make_delta
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import pack, unpack
-from aeorsync.storage.transfer.deltas import Maker, made
+from aeorsync.storage.transfer.deltas import DeltaEncoder, made
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.limits import MAX_CHUNK
 
@@ -33,7 +33,7 @@ def hold(node: Repository, plain: bytes) -> bytes:
 
 
 def delta_of(node: Repository, plain: bytes, *bases: bytes) -> Delta | None:
-    return Maker(node).make(pack(chunk_id(plain), plain), [chunk_id(b) for b in bases])
+    return DeltaEncoder(node).make(pack(chunk_id(plain), plain), [chunk_id(b) for b in bases])
 
 
 def test_what_was_edited_in_any_way_is_made_again(node: Repository) -> None:
@@ -78,7 +78,7 @@ def test_no_delta_is_made_where_that_does_not_pay(node: Repository) -> None:
 
 
 def test_a_damaged_base_or_chunk_makes_no_delta(node: Repository) -> None:
-    maker, name = Maker(node), chunk_id(NEW)
+    maker, name = DeltaEncoder(node), chunk_id(NEW)
     assert maker.make(StoredChunk(name, 0, len(OLD), OLD), [chunk_id(OLD)]) is None
     torn = StoredChunk(chunk_id(b"x" * 5000), 0, 5000, b"y" * 5000)
     node.store.put_chunks([torn])
@@ -86,8 +86,8 @@ def test_a_damaged_base_or_chunk_makes_no_delta(node: Repository) -> None:
 
 
 def test_what_does_not_pay_is_soon_tried_seldom(node: Repository) -> None:
-    maker = Maker(node)
-    with patch(f"{Maker.__module__}.make_delta", wraps=make_delta) as tried:
+    maker = DeltaEncoder(node)
+    with patch(f"{DeltaEncoder.__module__}.make_delta", wraps=make_delta) as tried:
         for seed in range(64):
             plain = Random(seed + 10).randbytes(2000)
             assert maker.make(pack(chunk_id(plain), plain), [chunk_id(OLD)]) is None

@@ -25,7 +25,7 @@ from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, read_nodes
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.transfer.deltas import Maker
+from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.brief import ROOT_DIGITS, Mark
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases, Delta
@@ -141,7 +141,7 @@ class Wire:
         del manner
 
         def answer() -> list[Chunk | Delta]:
-            maker = Maker(self._server)
+            maker = DeltaEncoder(self._server)
             held = self._server.stored_chunks(list(ids))
             deltas = (
                 (chunk, maker.make(chunk, (bases or {}).get(chunk.id, ()))) for chunk in held
