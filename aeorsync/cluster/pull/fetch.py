@@ -36,7 +36,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.disk_space import no_room
-from aeorsync.storage.transfer.deltas import made
+from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases, Delta
 from aeorsync.wire.framing import Chunk
@@ -375,7 +375,7 @@ def receive(
     `SpaceCheck`. After a FullError, none was stored.
     """
     store = partial(repository.receive, are_plain=are_plain, is_ours=is_ours)
-    stored = made(repository, chunks)
+    stored = apply_deltas(repository, chunks)
     bad: dict[bytes, str] = {}
     try:
         plain = store(stored)

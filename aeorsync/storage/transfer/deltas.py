@@ -53,7 +53,7 @@ class DeltaEncoder:
         return Delta(chunk.id, chunk.size, names, delta)
 
 
-def made(repository: Repository, chunks: Sequence[Chunk | Delta]) -> list[StoredChunk]:
+def apply_deltas(repository: Repository, chunks: Sequence[Chunk | Delta]) -> list[StoredChunk]:
     """Return received chunks, with deltas applied; the ids are not checked yet. Blocking.
 
     A delta that cannot be applied becomes a chunk whose bytes do not match its id.

@@ -18,7 +18,7 @@ from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.maintenance.released import Released, mark_of
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.transfer.deltas import made
+from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
@@ -214,7 +214,7 @@ def test_who_names_a_base_of_use_gets_the_difference_unless_he_wants_chunks_whol
     for token in (None, held.here.mint(scope=SYNC)):
         [delta] = ask(held, NEW, OLD, token=token)
         assert (type(delta), len(delta.stored) < 100) == (Delta, True)
-        assert [unpack(chunk) for chunk in made(held.repository, [delta])] == [NEW]
+        assert [unpack(chunk) for chunk in apply_deltas(held.repository, [delta])] == [NEW]
     for bases in ((), (b"unknown",), (OLD[::-1],), (NEW,)):
         [chunk] = ask(held, NEW, *bases)
         assert (type(chunk), unpack(StoredChunk(*chunk))) == (Chunk, NEW)

@@ -13,7 +13,7 @@ from aeorsync.runtime.compression import apply_delta, make_delta
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import pack, unpack
-from aeorsync.storage.transfer.deltas import DeltaEncoder, made
+from aeorsync.storage.transfer.deltas import DeltaEncoder, apply_deltas
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.limits import MAX_CHUNK
 
@@ -48,7 +48,7 @@ def test_what_was_edited_in_any_way_is_made_again(node: Repository) -> None:
             )
         delta = delta_of(node, plain, OLD)
         assert len(delta.stored) < 1000, seed
-        assert unpack(*made(node, [delta])) == plain, seed
+        assert unpack(*apply_deltas(node, [delta])) == plain, seed
 
 
 def test_a_delta_may_be_made_of_several_chunks(node: Repository) -> None:
@@ -58,14 +58,14 @@ def test_a_delta_may_be_made_of_several_chunks(node: Repository) -> None:
     delta = delta_of(node, plain, other, OLD)
     assert delta.bases == (chunk_id(other), chunk_id(OLD))
     assert len(delta.stored) < 200
-    assert unpack(made(node, [delta])[0]) == plain
+    assert unpack(apply_deltas(node, [delta])[0]) == plain
 
 
 def test_what_is_made_is_stored_as_small_as_ever(node: Repository) -> None:
     text = b"".join(b"line %d\n" % at for at in range(9000))
     hold(node, text)
     delta = delta_of(node, b"!" + text, text)
-    (chunk,) = made(node, [delta])
+    (chunk,) = apply_deltas(node, [delta])
     assert len(chunk.data) < len(text) // 2
 
 
@@ -108,11 +108,11 @@ def test_a_delta_that_leads_nowhere_makes_a_chunk_that_is_refused(node: Reposito
         good._replace(stored=b"no zstd at all"),
         *(good._replace(stored=good.stored[:at]) for at in range(0, len(good.stored), 7)),
     ]
-    for chunk in made(node, hostile):
+    for chunk in apply_deltas(node, hostile):
         with pytest.raises(CorruptError):
             node.receive([chunk])
     assert not node.stored_chunks([chunk_id(NEW)])
-    assert node.receive(made(node, [good])) == [NEW]
+    assert node.receive(apply_deltas(node, [good])) == [NEW]
 
 
 @pytest.mark.parametrize("states", [True, False])
