@@ -59,11 +59,11 @@ def apply_deltas(repository: Repository, chunks: Sequence[Chunk | Delta]) -> lis
     A delta that cannot be applied becomes a chunk whose bytes do not match its id.
     """
     return [
-        _made(repository, one) if isinstance(one, Delta) else StoredChunk(*one) for one in chunks
+        _reconstruct_chunk(repository, one) if isinstance(one, Delta) else StoredChunk(*one) for one in chunks
     ]
 
 
-def _made(repository: Repository, delta: Delta) -> StoredChunk:
+def _reconstruct_chunk(repository: Repository, delta: Delta) -> StoredChunk:
     base, names = _joined(repository.stored_chunks(delta.bases))
     try:
         if names == delta.bases:
