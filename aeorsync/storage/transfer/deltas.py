@@ -18,7 +18,7 @@ from aeorsync.wire.framing import Chunk
 
 MIN_SIZE: Final = 1024
 """Chunks smaller than this are sent without delta encoding."""
-_VAIN: Final = 8
+_MAX_USELESS_DELTAS: Final = 8
 """After this many useless deltas in a row, only every nth chunk is tried, with this n."""
 
 
@@ -36,7 +36,7 @@ class DeltaEncoder:
         """
         if not bases or len(chunk.data) < MIN_SIZE:
             return None
-        if self._vain >= _VAIN and self._vain % _VAIN:
+        if self._vain >= _MAX_USELESS_DELTAS and self._vain % _MAX_USELESS_DELTAS:
             self._vain += 1
             return None
         try:
