@@ -171,7 +171,7 @@ class _Source:
         for page in _pages(self.items(below.root, target)):
             for key, data in page:
                 for content in _live_files(decode_entry(data)):
-                    with _naming(key):
+                    with _with_path_in_errors(key):
                         yield from map(encoder.chunk, self._chunks(key, content))
             yield encoder.entries(page)
             self.entries += len(page)
@@ -182,7 +182,7 @@ class _Source:
         """Mark every chunk of a tree as written, so that the export leaves it out."""
         for key, data in self._items(EMPTY, tree):
             for content in _live_files(decode_entry(data)):
-                with _naming(key):
+                with _with_path_in_errors(key):
                     for name in self._needed(key, content):
                         self.catalog.add(name)
             self.progress("base", 0, 0)
@@ -263,7 +263,7 @@ def _live_files(entry: Entry) -> list[Content]:
 
 
 @contextmanager
-def _naming(key: bytes) -> Iterator[None]:
+def _with_path_in_errors(key: bytes) -> Iterator[None]:
     """Add the file's path to any `CorruptError` raised in the block."""
     try:
         yield
