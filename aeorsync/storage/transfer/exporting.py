@@ -230,7 +230,7 @@ class _Source:
         if not found and is_placed:
             found = self._borrowed(name)
             if not found:
-                raise _elsewhere(key)
+                raise _stored_elsewhere_error(key)
         if not (found and is_sound(found[0])):
             raise CorruptError(f"chunk {name.hex()} is missing or damaged")
         return found[0]
@@ -272,7 +272,7 @@ def _with_path_in_errors(key: bytes) -> Iterator[None]:
         raise CorruptError(f"{text}; nothing was written; see aeorsync verify") from error
 
 
-def _elsewhere(key: bytes) -> UnavailableError:
+def _stored_elsewhere_error(key: bytes) -> UnavailableError:
     return UnavailableError(
         f"{format_tree_key(key)} cannot be exported: other nodes keep it; nothing was written. While"
         " this node runs and reaches them, POST /versions/export sends everything"
