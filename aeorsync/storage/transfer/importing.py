@@ -150,7 +150,7 @@ class _Import:
 
     def read_through(self, header: Header) -> None:
         """Check the content hash of every file that is new here."""
-        reader = FileReader(_Both(self.archive, self.catalog, self.repository))
+        reader = FileReader(_ArchiveChunkSource(self.archive, self.catalog, self.repository))
         with self.repository.view() as view:
             for page in self._pages("reading through"):
                 for key, entry in page:
@@ -183,7 +183,7 @@ class _Import:
         return Imported(found.header, found.entries, found.skipped, changed, conflicts)
 
 
-class _Both:
+class _ArchiveChunkSource:
     """Reads chunks from the archive, others from the store; a `ChunkSource`."""
 
     def __init__(self, archive: ArchiveReader, catalog: Catalog, repository: Repository) -> None:
