@@ -154,7 +154,7 @@ class _Import:
         with self.repository.view() as view:
             for page in self._pages("reading through"):
                 for key, entry in page:
-                    for content in _news(view.entry(key), entry):
+                    for content in _new_contents(view.entry(key), entry):
                         try:
                             reader.check_content(content)
                         except CorruptError as error:
@@ -234,7 +234,7 @@ def _parse_entry(key: bytes, data: bytes) -> Entry:
         raise BadRequestError(text) from error
 
 
-def _news(ours: Entry | None, theirs: Entry) -> list[Content]:
+def _new_contents(ours: Entry | None, theirs: Entry) -> list[Content]:
     """Return the contents of the file versions in ``theirs`` that are new to ``ours``."""
     known = () if ours is None else ours.versions
     return [
