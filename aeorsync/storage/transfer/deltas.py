@@ -59,7 +59,8 @@ def apply_deltas(repository: Repository, chunks: Sequence[Chunk | Delta]) -> lis
     A delta that cannot be applied becomes a chunk whose bytes do not match its id.
     """
     return [
-        _reconstruct_chunk(repository, one) if isinstance(one, Delta) else StoredChunk(*one) for one in chunks
+        _reconstruct_chunk(repository, one) if isinstance(one, Delta) else StoredChunk(*one)
+        for one in chunks
     ]
 
 

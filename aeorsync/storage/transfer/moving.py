@@ -38,7 +38,7 @@ from aeorsync.storage.store.movable import (
 _PAGE: Final = 100_000
 """Number of chunks copied between flushes of the target."""
 _BATCH: Final = 64
-_AT_ONCE: Final = 4
+_CONCURRENT_BATCHES: Final = 4
 """Number of concurrent batches, because a bucket has high latency."""
 _NODES: Final = 200
 
@@ -157,7 +157,7 @@ class Move:
             under_way: deque[Future[int]] = deque()
             try:
                 for at in range(0, len(places), _BATCH):
-                    if len(under_way) == _AT_ONCE:
+                    if len(under_way) == _CONCURRENT_BATCHES:
                         damaged += under_way.popleft().result()
                     names = [name for _, _, name, _ in places[at : at + _BATCH]]
                     under_way.append(threads.worker_pool().submit(partial(self._copy_some, names)))
