@@ -1606,7 +1606,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "question of a search",
         lambda data: parse_query(text(data)),
         lines('annual "profit and loss" rep*', "a-b.txt", "\u4f1a\u8bae"),
-        ("search.words:parse_question",),
+        ("search.words:parse_query",),
     ),
     Parser(
         "text of a file",
