@@ -27,7 +27,7 @@ async def test_a_call_runs_in_a_thread_with_the_callers_context() -> None:
 
 
 @pytest.mark.parametrize("error", [ValueError("why"), KeyError("what"), OSError(5, "io")])
-def test_what_the_call_raises_reaches_the_caller(error: Exception) -> None:
+def test_exception_propagates_to_the_caller(error: Exception) -> None:
     def work() -> None:
         raise error
 
@@ -60,7 +60,7 @@ async def _cancel_by_anyio(work: Callable[[], None], started: threading.Event) -
 
 @pytest.mark.parametrize("cancel", [_cancel_by_asyncio, _cancel_by_anyio])
 @pytest.mark.parametrize("fails", [False, True])
-async def test_a_cancelled_caller_goes_on_only_when_the_thread_is_done(
+async def test_cancelled_caller_waits_for_the_thread_to_finish(
     cancel: Callable[[Callable[[], None], threading.Event], "asyncio.Future[None]"], *, fails: bool
 ) -> None:
     started, done = threading.Event(), threading.Event()
@@ -76,7 +76,7 @@ async def test_a_cancelled_caller_goes_on_only_when_the_thread_is_done(
     assert done.is_set()
 
 
-def test_waiting_for_the_thread_costs_no_time_of_the_processor() -> None:
+def test_waiting_for_the_thread_uses_no_cpu_time() -> None:
     started, release = threading.Event(), threading.Event()
 
     def work() -> None:
@@ -92,7 +92,7 @@ def test_waiting_for_the_thread_costs_no_time_of_the_processor() -> None:
     assert time.process_time() - began < 0.15
 
 
-async def test_a_call_cancelled_before_its_turn_is_never_made() -> None:
+async def test_call_cancelled_before_it_starts_is_skipped() -> None:
     release, made = threading.Event(), list[int]()
     busy = [asyncio.create_task(bridge.run(release.wait, 5)) for _ in range(threads.MAX_WORKING)]
     await asyncio.sleep(0)
@@ -107,7 +107,7 @@ async def test_a_call_cancelled_before_its_turn_is_never_made() -> None:
     assert made == [2]
 
 
-async def test_a_future_is_awaited_and_not_cancelled_with_one_who_waits() -> None:
+async def test_cancelling_a_waiter_does_not_cancel_the_future() -> None:
     future: Future[str] = Future()
 
     task = asyncio.create_task(bridge.await_result(future))
@@ -122,7 +122,7 @@ async def test_a_future_is_awaited_and_not_cancelled_with_one_who_waits() -> Non
     assert await other == await bridge.await_result(future) == "done"
 
 
-async def test_a_future_that_was_given_up_is_an_error_and_no_cancellation() -> None:
+async def test_cancelled_future_raises_an_error_instead_of_a_cancellation() -> None:
     future: Future[str] = Future()
 
     asyncio.get_running_loop().call_later(0.01, future.cancel)
@@ -130,7 +130,7 @@ async def test_a_future_that_was_given_up_is_an_error_and_no_cancellation() -> N
         await bridge.await_result(future)
 
 
-def test_a_long_call_ends_as_soon_as_nobody_waits_for_it() -> None:
+def test_long_call_stops_when_its_caller_is_cancelled() -> None:
     started = threading.Event()
 
     def work() -> None:
