@@ -13,7 +13,7 @@ def there_and_back(number: int) -> bool:
     return squeezed is not None and decompress(squeezed, len(plain)) == plain
 
 
-def test_threads_that_take_turns_share_a_compressor() -> None:
+def test_sequential_threads_share_a_compressor() -> None:
     there_and_back(0)
     before = len(compression._compressors._idle)
     for number in range(20):
@@ -22,7 +22,7 @@ def test_threads_that_take_turns_share_a_compressor() -> None:
     assert len(compression._compressors._idle) == before
 
 
-def test_threads_that_work_at_once_do_not_share_one() -> None:
+def test_concurrent_threads_do_not_share_a_compressor() -> None:
     with ThreadPoolExecutor(8) as threads:
         assert all(threads.map(there_and_back, range(100)))
     assert len(compression._compressors._idle) <= 9
