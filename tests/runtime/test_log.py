@@ -64,7 +64,7 @@ def logged(log_format: LogFormat, event: str, **fields: object) -> str:
         ("grüße 文件", "grüße 文件"),
     ],
 )
-def test_what_a_text_is_shown_as(text: str, shown: str) -> None:
+def test_text_is_masked_and_escaped(text: str, shown: str) -> None:
     assert redact(text) == shown
 
 
@@ -96,7 +96,7 @@ def test_absent_secrets_and_plain_values_stay_as_they_are(name: str, value: obje
     assert redact_value(name, value) is value
 
 
-def test_what_is_long_or_holds_itself_is_cut_and_objects_are_shown_without_secrets() -> None:
+def test_long_and_recursive_values_are_truncated_and_objects_are_redacted() -> None:
     loop: list[object] = []
     loop.append(loop)
     assert str(redact_value("loop", loop)).count("[") <= DEPTH_MAX + 3
@@ -171,7 +171,7 @@ def test_a_traceback_is_kept_but_cannot_forge_a_line(through: str) -> None:
     assert KEY not in stream.getvalue()
 
 
-def test_only_the_last_set_up_logs_and_its_level_holds_back_what_is_below() -> None:
+def test_last_setup_wins_and_its_level_filters_events() -> None:
     first, second = io.StringIO(), io.StringIO()
     assert not log.is_set_up()
     log.set_up("json", first)
