@@ -32,7 +32,7 @@ def printed(script: str, how: str) -> int:
     return int(subprocess.check_output([sys.executable, "-c", script, how], timeout=60))
 
 
-def test_threads_share_what_the_c_library_holds() -> None:
+def test_threads_share_malloc_arenas() -> None:
     assert printed(LOAD, "each its own") >= 4  # else this test would show nothing
     assert printed(LOAD, "shared") <= 2
 
@@ -50,7 +50,7 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
 """
 
 
-def test_buffers_that_come_and_go_are_not_fetched_from_the_system_each_time() -> None:
+def test_freed_buffers_are_reused_without_page_faults() -> None:
     assert printed(BUFFERS, "none") > 10_000  # else this test would show nothing
     assert printed(BUFFERS, "spare") < 3_000
 
@@ -73,5 +73,5 @@ print(next(int(line.split()[1]) for line in open("/proc/self/status") if "VmRSS"
 """
 
 
-def test_what_is_held_in_vain_is_given_back() -> None:
+def test_unused_memory_is_released() -> None:
     assert printed(HELD, "given back") < printed(HELD, "held") - 20
