@@ -15,7 +15,7 @@ async def _next(listener: AsyncIterator[Batch[int]]) -> Batch[int]:
     return await asyncio.wait_for(anext(listener), 5)
 
 
-async def test_every_listener_hears_what_is_published_after_it_came() -> None:
+async def test_listeners_receive_events_published_after_they_subscribe() -> None:
     bus: Bus[int] = Bus()
     bus.publish(0)
     with bus.listen() as one:
@@ -39,7 +39,7 @@ async def test_a_waiting_listener_wakes_up() -> None:
         assert (await task).events == [7]
 
 
-async def test_a_slow_listener_is_told_so_and_hears_what_comes_later() -> None:
+async def test_slow_listener_is_marked_lagged_and_receives_later_events() -> None:
     bus: Bus[int] = Bus()
     with bus.listen(limit=2) as slow, bus.listen(limit=5) as quick:
         for event in range(4):
@@ -54,7 +54,7 @@ async def test_a_slow_listener_is_told_so_and_hears_what_comes_later() -> None:
 
 @settings(max_examples=25)
 @given(st.lists(st.sampled_from(["publish", "take"]), max_size=30), st.integers(1, 4))
-def test_whatever_is_missing_was_announced(steps: list[str], limit: int) -> None:
+def test_dropped_events_are_always_reported_as_lag(steps: list[str], limit: int) -> None:
     async def main() -> None:
         bus: Bus[int] = Bus()
         with bus.listen(limit) as listener:
@@ -94,7 +94,7 @@ async def _all(listener: Listener[int]) -> list[int]:
         return [event async for batch in listener for event in batch.events]
 
 
-async def test_a_listener_that_left_hears_nothing_and_holds_nothing() -> None:
+async def test_unsubscribed_listener_receives_and_retains_nothing() -> None:
     bus: Bus[int] = Bus()
     with bus.listen() as listener:
         pass
