@@ -68,7 +68,7 @@ def test_the_hash_does_not_depend_on_how_the_bytes_came(sizes: list[int]) -> Non
     assert ahead == plain
 
 
-def test_long_pieces_are_hashed_by_others_and_short_ones_here() -> None:
+def test_large_pieces_are_hashed_in_the_background_and_small_pieces_inline() -> None:
     crew = Counting()
     with threads.use_worker_pool(crew):
         hashes([MIN_BACKGROUND_BYTES - 1] * 3)
@@ -77,7 +77,7 @@ def test_long_pieces_are_hashed_by_others_and_short_ones_here() -> None:
         assert crew.asked == 2
 
 
-def test_where_nobody_is_free_the_caller_does_it() -> None:
+def test_caller_hashes_inline_when_no_worker_is_free() -> None:
     crew = Busy()
     with threads.use_worker_pool(crew):
         ahead, plain = hashes(SIZES)
@@ -85,7 +85,7 @@ def test_where_nobody_is_free_the_caller_does_it() -> None:
     assert crew.asked > 1
 
 
-def test_only_so_many_files_are_hashed_ahead_at_a_time() -> None:
+def test_background_hashing_has_a_concurrency_limit() -> None:
     crew = Counting()
     with threads.use_worker_pool(crew):
         with ExitStack() as turns:
