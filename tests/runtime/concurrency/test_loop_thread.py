@@ -9,7 +9,7 @@ import pytest
 from aeorsync.runtime.concurrency.loop_thread import Calls, Portal
 
 
-def test_who_closes_it_in_the_middle_of_a_call_is_told_that_the_call_was_cancelled() -> None:
+def test_closing_the_portal_cancels_a_running_call() -> None:
     portal = Portal()
     calls: Calls = SimpleQueue()
     calls.put(portal.close)
