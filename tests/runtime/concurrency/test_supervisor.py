@@ -136,7 +136,7 @@ async def test_a_loop_that_fails_while_it_is_stopped_is_not_called_again() -> No
     await asyncio.wait_for(supervisor.stop("loop"), 2)
 
 
-async def test_an_error_of_the_owner_stops_the_loops_also_while_they_pause_and_goes_on() -> None:
+async def test_owner_error_stops_loops_even_during_backoff_and_propagates() -> None:
     async def fails() -> None:
         raise ValueError("always")
 
