@@ -19,7 +19,7 @@ async def sleep_for_ever() -> None:
     await asyncio.Event().wait()
 
 
-def test_all_of_it_is_done() -> None:
+def test_all_coroutines_complete() -> None:
     done: list[int] = []
 
     async def work(number: int) -> None:
@@ -30,7 +30,7 @@ def test_all_of_it_is_done() -> None:
     assert sorted(done) == [1, 2, 3]
 
 
-async def test_the_first_failure_ends_the_others_and_comes_out_as_it_is() -> None:
+async def test_first_failure_cancels_the_others_and_is_raised_unchanged() -> None:
     with pytest.raises(UnavailableError, match="no"):
         await task_group(sleep_for_ever(), fail(), fail())
     assert asyncio.current_task().cancelling() == 0
@@ -54,7 +54,7 @@ async def test_a_cancellation_that_meets_a_failure_is_not_lost() -> None:
     assert len(asyncio.all_tasks()) == 1
 
 
-async def test_the_next_one_is_made_while_one_is_used_and_no_more_than_that() -> None:
+async def test_prefetch_stays_exactly_one_item_ahead() -> None:
     made: list[int] = []
 
     async def items() -> AsyncGenerator[int, None]:
@@ -73,7 +73,7 @@ async def test_the_next_one_is_made_while_one_is_used_and_no_more_than_that() ->
     assert used == [0, 1, 2, 3, 4]
 
 
-async def test_what_cannot_be_made_is_told_after_those_before_it_were_used() -> None:
+async def test_prefetch_raises_an_error_after_yielding_earlier_items() -> None:
     async def items() -> AsyncGenerator[int, None]:
         yield 1
         raise UnavailableError("no")
@@ -91,7 +91,7 @@ async def test_what_cannot_be_made_is_told_after_those_before_it_were_used() -> 
     assert len(asyncio.all_tasks()) == 1
 
 
-async def test_who_stops_half_way_ends_what_is_being_made() -> None:
+async def test_closing_prefetch_early_cancels_the_pending_item() -> None:
     ended: list[str] = []
 
     async def items() -> AsyncGenerator[int, None]:
