@@ -23,7 +23,7 @@ def ask(answer: threading.Event) -> None:
         answer.wait(20)
 
 
-def test_whoever_waits_elsewhere_holds_up_nobody_and_who_was_too_many_ends(pool: Workers) -> None:
+def test_waiting_threads_are_replaced_and_surplus_threads_exit(pool: Workers) -> None:
     answer = threading.Event()
     asking = [pool.submit(lambda: ask(answer)) for _ in range(3 * MAX_WORKING)]
     assert pool.submit(lambda: "a login").result(10) == "a login"
@@ -36,7 +36,7 @@ def test_whoever_waits_elsewhere_holds_up_nobody_and_who_was_too_many_ends(pool:
     assert pool.submit(lambda: 1).result(10) == 1
 
 
-def test_there_is_an_end_to_taking_the_place_of_others(
+def test_replacement_threads_are_limited(
     pool: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(threads, "_MAX_THREADS", 20)
