@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from aeorsync.runtime.concurrency.throttle import BURST_S, Bucket, Throttle
 
 
-async def test_many_who_share_a_limit_take_as_long_as_one(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_tasks_share_one_rate_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     now, sleep = 0.0, asyncio.sleep
 
     async def sleep_in_simulated_time(seconds: float) -> None:
@@ -30,7 +30,7 @@ async def test_without_a_limit_nobody_waits() -> None:
         await Throttle().pay(10**12)
 
 
-async def test_a_limit_that_is_lifted_frees_those_who_wait(
+async def test_removing_the_limit_releases_waiting_tasks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._SLICE_S", 0.01)
@@ -44,7 +44,7 @@ async def test_a_limit_that_is_lifted_frees_those_who_wait(
         await waiting
 
 
-async def test_a_deadline_is_put_off_by_as_long_as_we_ourselves_wait() -> None:
+async def test_deadline_is_extended_by_the_throttling_delay() -> None:
     throttle = Throttle(100_000)
     async with asyncio.timeout(0.1) as timer:
         await throttle.pay(50_000, timer)
@@ -58,7 +58,7 @@ AMOUNTS = st.lists(st.tuples(st.integers(0, 1_000_000), st.floats(0, 2)), max_si
 
 
 @given(RATES, AMOUNTS)
-def test_whoever_waits_as_told_never_goes_beyond_the_rate_and_one_bucketful(
+def test_transfer_never_exceeds_the_rate_plus_one_burst(
     rate: int, pieces: list[tuple[int, float]]
 ) -> None:
     bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
@@ -71,7 +71,7 @@ def test_whoever_waits_as_told_never_goes_beyond_the_rate_and_one_bucketful(
 
 
 @given(RATES, AMOUNTS)
-def test_whoever_always_has_something_to_send_loses_nothing_of_the_rate(
+def test_continuous_sender_achieves_the_full_rate(
     rate: int, pieces: list[tuple[int, float]]
 ) -> None:
     bucket, now, passed = Bucket(rate, 0.0), 0.0, 0
@@ -83,7 +83,7 @@ def test_whoever_always_has_something_to_send_loses_nothing_of_the_rate(
 
 
 @given(RATES, st.integers(0, 10**9), st.floats(0, 10))
-def test_several_who_share_a_bucket_wait_together_as_long_as_one(
+def test_concurrent_senders_share_one_bucket(
     rate: int, amount: int, later: float
 ) -> None:
     one, two = Bucket(rate, 0.0), Bucket(rate, 0.0)
@@ -93,7 +93,7 @@ def test_several_who_share_a_bucket_wait_together_as_long_as_one(
     assert one.wait_s(later) == two.wait_s(later)
 
 
-def test_another_rate_holds_from_now_on_and_what_is_owed_stays_owed() -> None:
+def test_rate_change_applies_immediately_and_keeps_the_debt() -> None:
     bucket = Bucket(100, 0.0)
     bucket.take(1025, 0.0)
     assert bucket.wait_s(0.0) == 10
@@ -107,7 +107,7 @@ def test_another_rate_holds_from_now_on_and_what_is_owed_stays_owed() -> None:
     assert bucket.wait_s(5.0) == 1
 
 
-def test_a_clock_that_goes_back_gives_nothing_for_free() -> None:
+def test_clock_going_backwards_adds_no_tokens() -> None:
     bucket = Bucket(100, 10.0)
     bucket.take(125, 10.0)
     assert bucket.wait_s(5.0) == 1
