@@ -30,5 +30,5 @@ def test_a_path_of_folders_is_opened(tmp_path: Path, top: int, path: str) -> Non
 
 
 @pytest.mark.parametrize("path", ["link", "link/b", "file", "none", "..", "/", "a\0/none"])
-def test_nothing_else_is(top: int, path: str) -> None:
+def test_other_paths_are_not_opened(top: int, path: str) -> None:
     assert open_folder(top, path) is None
