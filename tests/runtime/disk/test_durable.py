@@ -60,7 +60,7 @@ def test_data_is_durable_before_its_name_and_the_name_before_the_return(
     assert [name for name, *_ in steps.mock_calls] == ["write", "fdatasync", "replace", "fsync"]
 
 
-def test_appending_goes_on_after_a_short_write(
+def test_append_continues_after_a_short_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = os.write
@@ -73,7 +73,7 @@ def test_appending_goes_on_after_a_short_write(
     assert (tmp_path / "pack").read_bytes() == b"0123456789abcd"
 
 
-def test_a_folder_that_is_none_cannot_be_made_durable(tmp_path: Path) -> None:
+def test_syncing_a_non_directory_fails(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"")
     durable.sync_folder(tmp_path)
     with pytest.raises(NotADirectoryError):
