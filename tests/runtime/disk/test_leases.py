@@ -24,7 +24,7 @@ def asked(path: Path) -> bool:
 
 
 @pytest.mark.parametrize("kind", ["ext4", "nfs4", "cifs"])
-def test_a_program_that_writes_is_found_and_nobody_is_made_up(
+def test_writer_is_detected_without_false_positives(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     """A server without delegations or oplocks refuses every lease, as fcntl(2) has it: EAGAIN."""
