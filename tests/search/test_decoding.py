@@ -38,7 +38,7 @@ def test_a_text_is_the_same_in_all_encodings(data: bytes) -> None:
         ("gb18030", "今天下午我们在会议室讨论了新的预算方案。大家都很高兴。" * 20),
     ],
 )
-def test_old_code_pages_are_told_by_the_text(encoding: str, text: str) -> None:
+def test_legacy_code_pages_are_detected_from_the_content(encoding: str, text: str) -> None:
     # Also where only later lines tell it, and wherever the bytes that are judged end.
     for whole in text, "a line\n" * 10_000 + text, *(f"{x}{text}\n" * 80 for x in ("", "x", "xx")):
         assert decode(whole.encode(encoding))[-99:] == whole[-99:]
@@ -63,13 +63,13 @@ def test_without_the_library_old_files_have_the_most_common_code_page(
         ("Grüße", "cp1252", "utf-16"),
     ],
 )
-def test_what_a_file_says_of_itself_counts_as_its_program_meant_it(
+def test_declared_encoding_is_decoded_as_its_superset(
     text: str, encoding: str, stated: str
 ) -> None:
     assert decode(text.encode(encoding), stated) == text
 
 
-def test_an_encoding_that_is_nonsense_is_passed_over() -> None:
+def test_invalid_declared_encoding_is_ignored() -> None:
     for stated in ("nonsense", "zlib", "base64", "rot13", "\0", "undefined", "idna", "x" * 99):
         assert decode(b"caf\xe9 au lait", stated)
 
@@ -82,11 +82,11 @@ def test_an_encoding_that_is_nonsense_is_passed_over() -> None:
         b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR",
     ],
 )
-def test_bytes_that_are_no_text_have_none(data: bytes) -> None:
+def test_binary_data_has_no_text(data: bytes) -> None:
     assert decode(data) is None
 
 
-def test_a_few_wrong_bytes_spoil_no_text() -> None:
+def test_text_with_a_few_invalid_bytes_is_decoded() -> None:
     assert decode(TEXT.encode() + b"\xff") == TEXT + "\ufffd"
     assert decode(b"name\0" + TEXT.encode()) == "name\0" + TEXT
     for text in "a log" + "\0" * 4096 + "after a power cut", "of DOS\x1a":
@@ -99,6 +99,6 @@ def test_a_text_may_be_cut_within_a_character() -> None:
 
 
 @given(st.binary(max_size=200), st.none() | st.text(max_size=10))
-def test_no_bytes_are_too_odd(data: bytes, stated: str | None) -> None:
+def test_arbitrary_bytes_never_raise(data: bytes, stated: str | None) -> None:
     found = decode(data, stated)
     assert found is None or isinstance(found, str)
