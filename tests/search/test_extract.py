@@ -34,7 +34,7 @@ from tests.search import samples
         ("movie.mp4", "video/mp4", None),
     ],
 )
-def test_the_kind_of_a_file_is_told_by_its_name_and_type(
+def test_file_kind_is_detected_from_name_and_media_type(
     name: str, media: str, kind: str | None
 ) -> None:
     assert kind_of(name, media) == kind
@@ -143,7 +143,7 @@ def test_of_a_long_text_the_beginning_is_read() -> None:
     assert len(read_text("office", long)) == MAX_TEXT
 
 
-def test_a_damaged_file_says_so() -> None:
+def test_damaged_file_raises_an_error() -> None:
     with pytest.raises(BadZipFile):
         read_text("office", b"no archive")
     with pytest.raises(SyntaxError):
@@ -153,14 +153,14 @@ def test_a_damaged_file_says_so() -> None:
             read_text(kind, b"PK, and nothing of it")
 
 
-def test_entities_that_grow_are_stopped() -> None:
+def test_entity_expansion_is_limited() -> None:
     levels = "".join(f'<!ENTITY a{n} "{f"&a{n - 1};" * 10}">' for n in range(1, 10))
     bomb = f'<!DOCTYPE a [<!ENTITY a0 "ha">{levels}]><a><p>&a9;</p></a>'
     with pytest.raises(SyntaxError):
         read_text("office", samples.archive(**{"content.xml": bomb}))
 
 
-def test_what_needs_a_library_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kinds_with_missing_libraries_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     assert kinds.missing() == []
     monkeypatch.setattr(kinds, "find_spec", lambda _: None)
     assert kinds.missing() == ["pdf", "sheet"]
@@ -213,11 +213,11 @@ SAVED: dict[str, tuple[Kind, bytes]] = {
 
 
 @pytest.mark.parametrize("name", SAVED)
-def test_a_file_is_read_as_what_it_is_whichever_program_saved_it(name: str) -> None:
+def test_format_is_detected_from_content_instead_of_extension(name: str) -> None:
     assert read_text(*SAVED[name]).split() == ["a", "word"]
 
 
-def test_an_old_document_with_a_password_says_so() -> None:
+def test_password_protected_legacy_document_raises_an_error() -> None:
     data = bytearray(samples.saved("report.doc"))
     data[data.index(b"\xec\xa5") + 11] |= 1
     with pytest.raises(ValueError, match="password"):
@@ -227,7 +227,7 @@ def test_an_old_document_with_a_password_says_so() -> None:
 @pytest.mark.parametrize(
     "opening", [b"<!--", b"<a ", b"<a b='", b"</", b"<?", b"<![", b"<script>"]
 )
-def test_what_never_ends_in_a_page_is_passed_once_and_is_no_text(opening: bytes) -> None:
+def test_unterminated_markup_is_scanned_once_and_yields_no_text(opening: bytes) -> None:
     assert read_text("page", b"word " + opening * 2000).split() == ["word"]
 
 
@@ -247,7 +247,7 @@ def test_a_letter_stays_with_its_marks_wherever_it_stands() -> None:
     assert read_text("text", unicodedata.normalize("NFD", text).encode()) == text
 
 
-def test_of_an_endless_header_the_beginning_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_mail_header_is_truncated(monkeypatch: pytest.MonkeyPatch) -> None:
     lengths, decode = [], decoding.decode_header
     monkeypatch.setattr(
         decoding, "decode_header", lambda text: lengths.append(len(text)) or decode(text)
