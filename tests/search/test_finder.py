@@ -63,13 +63,13 @@ def test_a_folder_can_be_found_and_looked_into(full: Kept) -> None:
     assert full.find("report", folder=to_key(parse("/none"))) == []
 
 
-def test_a_file_that_fits_by_name_and_text_comes_once(kept: Kept) -> None:
+def test_file_matching_by_name_and_content_is_returned_once(kept: Kept) -> None:
     kept.take_in({"/plan.txt": b"the plan"})
     assert kept.find("plan") == ["/plan.txt"]
 
 
 @pytest.mark.parametrize("size", [1, 7, 100])
-def test_pages_have_everything_once(
+def test_pagination_returns_every_match_once(
     kept: Kept, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
     monkeypatch.setattr(finder, "ROUND", 5)
@@ -113,7 +113,7 @@ def test_what_is_hidden_is_left_out_before_anything_is_counted(
         ("/none/**", []),
     ],
 )
-def test_what_the_rules_hide_is_not_even_looked_at(
+def test_paths_hidden_by_rules_are_not_examined(
     kept: Kept, glob: str, found: list[str]
 ) -> None:
     for number in range(10):
@@ -134,7 +134,7 @@ def test_what_the_rules_hide_is_not_even_looked_at(
 
 @pytest.mark.parametrize("patience", [-1, 1, 150, 1000])
 @pytest.mark.parametrize("long", [-1, 1000])
-def test_texts_are_the_same_in_whatever_way_they_are_found(
+def test_all_query_strategies_return_the_same_texts(
     kept: Kept, monkeypatch: pytest.MonkeyPatch, patience: int, long: int
 ) -> None:
     monkeypatch.setattr(finder, "_MAX_MISSES", patience)
@@ -159,7 +159,7 @@ def test_texts_are_the_same_in_whatever_way_they_are_found(
     assert set(found) == {"/end.txt", "/phrase.txt"}
 
 
-def test_the_order_tells_nothing_of_equal_files_elsewhere(kept: Kept) -> None:
+def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: Kept) -> None:
     """A text that was read long ago, for a file that is hidden, is as new as the file shown."""
     kept.take_in({"/hidden/z": b"word, early"})
     kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})
@@ -193,7 +193,7 @@ def matches(draw: st.DrawFn) -> tuple[str, str]:
 
 @settings(max_examples=50)
 @given(matches())
-def test_a_hint_fits_all_that_its_rule_allows(example: tuple[str, str]) -> None:
+def test_hint_matches_every_path_that_its_rule_allows(example: tuple[str, str]) -> None:
     path, glob = example
     if not Glob.parse(glob).matches(path):
         return
@@ -202,7 +202,7 @@ def test_a_hint_fits_all_that_its_rule_allows(example: tuple[str, str]) -> None:
 
 
 @pytest.mark.parametrize("glob", ["**", "!/a/**", "/*/*", "/**", "**/[ab]*", "**/é*"])
-def test_what_may_look_like_anything_has_no_hint(glob: str) -> None:
+def test_unconstrained_glob_has_no_hint(glob: str) -> None:
     access = Access.of([[("/a/**", "-r--l---"), (glob, "-r--l---")]])
     assert list(hints(b"", access)) == []
 
