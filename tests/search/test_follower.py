@@ -19,7 +19,7 @@ def change(kept: Kept, operation: object) -> None:
     kept.repository.commit(operation).result(30)  # type: ignore[arg-type]
 
 
-def test_a_tree_is_taken_in_step_by_step_and_then_followed(
+def test_tree_is_indexed_in_steps_and_then_tracked(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(follower, "STEP", 4)
@@ -35,7 +35,7 @@ def test_a_tree_is_taken_in_step_by_step_and_then_followed(
     assert kept.find("late") == ["/a/late.txt"]
 
 
-def test_a_change_that_the_feed_has_before_the_head_is_taken_in_with_the_head(
+def test_feed_change_ahead_of_the_head_is_indexed_with_the_head(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kept.take_in({"/a.txt": b"early"})
@@ -50,7 +50,7 @@ def test_a_change_that_the_feed_has_before_the_head_is_taken_in_with_the_head(
     assert kept.find("word") == ["/b.txt", "/c.txt"]
 
 
-def test_a_walk_goes_on_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_walk_resumes_after_a_restart(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(follower, "STEP", 4)
     for number in range(10):
         put(kept.repository, f"/{number}.txt", b"x")
@@ -115,7 +115,7 @@ def test_of_a_conflict_the_winner_counts(kept: Kept) -> None:
     other.close()
 
 
-def test_a_feed_that_was_cut_leads_to_a_comparison(kept: Kept) -> None:
+def test_truncated_feed_triggers_a_tree_comparison(kept: Kept) -> None:
     kept.take_in({f"/{number}.txt": f"text {number}".encode() for number in range(20)})
     change(kept, lambda draft: delete(draft, parse("/3.txt")))
     put(kept.repository, "/4.txt", b"other words")
@@ -141,7 +141,7 @@ def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: Kept, harm:
     assert kept.find("text") == ["/a.txt"]
 
 
-def test_a_content_that_is_not_here_is_looked_for_later_and_nothing_else_happens(
+def test_missing_content_is_retried_later_without_side_effects(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.content.files._READ_BATCH", 1)
@@ -215,7 +215,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
     assert (kept.find("hard"), kept.follower.counts.failed) == (["/b.html"] * is_read, not is_read)
 
 
-def test_the_index_was_whole_only_once_the_texts_are_read(kept: Kept) -> None:
+def test_index_is_complete_only_after_text_extraction(kept: Kept) -> None:
     put(kept.repository, "/a.txt", b"word")
     while not kept.follower.was_whole:
         kept.follower.step()
