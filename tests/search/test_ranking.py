@@ -68,7 +68,7 @@ def test_a_snippet_is_full_of_words_and_ends_with_a_whole_one() -> None:
     assert marked("会议" * 500, "会议")
 
 
-def test_places_that_overlap_are_one() -> None:
+def test_overlapping_matches_are_merged() -> None:
     assert marked("one two three", '"one two" "two three"') == ["one two three"]
 
 
@@ -78,7 +78,7 @@ def test_a_name_shows_its_matches() -> None:
 
 
 @given(st.text(max_size=400), st.text(min_size=1, max_size=5))
-def test_places_are_always_in_the_text(text: str, words: str) -> None:
+def test_match_positions_are_within_the_text(text: str, words: str) -> None:
     try:
         question = parse_query(words)
     except Exception:  # noqa: BLE001  # no words
