@@ -61,7 +61,7 @@ async def test_the_node_pauses_only_while_clients_write_much(
 
 
 @pytest.mark.parametrize("spare", [1 << 30, 0])
-async def test_the_process_ends_when_nothing_happens_or_the_disk_is_full_and_comes_back(
+async def test_indexer_stops_when_idle_or_the_disk_is_full_and_restarts(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spare: int
 ) -> None:
     monkeypatch.setattr(search, "_IDLE_TIMEOUT_S", 0.05)
@@ -89,7 +89,7 @@ async def test_the_process_ends_when_nothing_happens_or_the_disk_is_full_and_com
         "UPDATE texts SET head = CAST(x'ff' AS TEXT)",
     ],
 )
-async def test_damage_that_only_a_search_comes_upon_has_the_index_made_anew(
+async def test_corruption_found_by_a_search_rebuilds_the_index(
     kept: Kept, tmp_path: Path, harm: str
 ) -> None:
     def work(index: sqlite3.Connection) -> list[str]:
@@ -107,7 +107,7 @@ async def test_damage_that_only_a_search_comes_upon_has_the_index_made_anew(
     assert found.read(work) == ["word"]
 
 
-async def test_an_index_that_does_not_run_finds_no_nothing(
+async def test_failed_indexer_raises_instead_of_returning_no_results(
     kept: Kept, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(search, "FIRST_S", 60)  # however long its process takes to fail
