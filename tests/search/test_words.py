@@ -19,7 +19,7 @@ from aeorsync.search.words import (
 
 
 @given(st.text())
-def test_a_folded_text_is_as_long_as_the_text_and_stays_as_it_is_when_folded_again(
+def test_folding_preserves_length_and_is_idempotent(
     text: str,
 ) -> None:
     assert len(fold(text)) == len(text)
@@ -47,7 +47,7 @@ def test_case_accents_and_forms_do_not_matter(one: str, other: str) -> None:
     assert fold_name(one) == fold_name(other)
 
 
-def test_a_question_has_words_beginnings_and_phrases() -> None:
+def test_query_has_words_prefixes_and_phrases() -> None:
     assert parse_query(' Annual rep* "Profit  and loss" 20-F ') == (
         Word("annual"),
         Word("rep", "start"),
@@ -59,12 +59,12 @@ def test_a_question_has_words_beginnings_and_phrases() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "  ", '"', '""', "*", "?!", "-- -", "\0"])
-def test_a_question_without_words_is_refused(text: str) -> None:
+def test_query_without_words_is_rejected(text: str) -> None:
     with pytest.raises(BadRequestError, match="a letter or a digit"):
         parse_query(text)
 
 
-def test_a_question_has_limits() -> None:
+def test_query_size_is_limited() -> None:
     with pytest.raises(BadRequestError, match=str(MAX_QUERY_CHARS)):
         parse_query("x" * (MAX_QUERY_CHARS + 1))
     with pytest.raises(BadRequestError, match=str(MAX_WORDS)):
@@ -72,7 +72,7 @@ def test_a_question_has_limits() -> None:
 
 
 @given(st.text(max_size=MAX_QUERY_CHARS // 4))
-def test_no_question_writes_the_language_of_the_engine(text: str) -> None:
+def test_query_cannot_inject_fts_syntax(text: str) -> None:
     try:
         words = parse_query(text)
     except BadRequestError:
