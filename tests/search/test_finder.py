@@ -113,9 +113,7 @@ def test_what_is_hidden_is_left_out_before_anything_is_counted(
         ("/none/**", []),
     ],
 )
-def test_paths_hidden_by_rules_are_not_examined(
-    kept: Kept, glob: str, found: list[str]
-) -> None:
+def test_paths_hidden_by_rules_are_not_examined(kept: Kept, glob: str, found: list[str]) -> None:
     for number in range(10):
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
     kept.take_in({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})

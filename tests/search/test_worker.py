@@ -29,7 +29,7 @@ def pid(worker: Worker) -> int:
     return worker._process.pid
 
 
-def test_it_runs_only_once_it_is_called_and_lets_others_go_first(worker: Worker) -> None:
+def test_indexer_starts_on_demand_with_low_priority(worker: Worker) -> None:
     assert worker._process is None
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"")
     assert os.getpriority(os.PRIO_PROCESS, pid(worker)) >= 10
@@ -39,7 +39,7 @@ def test_it_runs_only_once_it_is_called_and_lets_others_go_first(worker: Worker)
     assert worker.call("counts") == [1, 1, 0, 0]
 
 
-def test_after_a_crash_or_a_call_that_took_too_long_all_is_as_it_was(worker: Worker) -> None:
+def test_worker_recovers_after_a_crash_or_timeout(worker: Worker) -> None:
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"here")
     os.kill(pid(worker), signal.SIGKILL)
     with pytest.raises(LostWorkerError):
@@ -65,7 +65,7 @@ def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(worker: Wo
         worker.call("counts")
 
 
-def test_a_small_file_that_unpacks_to_much_costs_only_itself(worker: Worker) -> None:
+def test_decompression_bomb_affects_only_its_own_file(worker: Worker) -> None:
     worker.call("put", [(b"a.odt", b"h" * 32), (b"b.odt", b"i" * 32)], (), (b"", None), b"")
     pages = int(Path(f"/proc/{pid(worker)}/statm").read_text().split()[0])
     most = pages * resource.getpagesize() + (40 << 20)  # instead of 1 GiB
@@ -89,7 +89,9 @@ def test_a_process_that_cannot_start_says_why(tmp_path: Path) -> None:
     worker.close()
 
 
-def test_refused_limits_and_priorities_are_done_without(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_indexer_runs_when_limits_and_priority_cannot_be_set(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def refuse(*_: object) -> None:
         raise PermissionError(1, "Operation not permitted")
 

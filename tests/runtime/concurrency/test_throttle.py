@@ -83,9 +83,7 @@ def test_continuous_sender_achieves_the_full_rate(
 
 
 @given(RATES, st.integers(0, 10**9), st.floats(0, 10))
-def test_concurrent_senders_share_one_bucket(
-    rate: int, amount: int, later: float
-) -> None:
+def test_concurrent_senders_share_one_bucket(rate: int, amount: int, later: float) -> None:
     one, two = Bucket(rate, 0.0), Bucket(rate, 0.0)
     one.take(2 * amount, later)
     two.take(amount, later)
