@@ -255,10 +255,10 @@ def test_a_commit_waits_for_the_ledger_once(a: Person, monkeypatch: pytest.Monke
     a.sync()
     lasting, whole = [], Ledger.transaction
 
-    def count(ledger: Ledger, *, lasts: bool = True) -> object:
+    def count(ledger: Ledger, *, durable: bool = True) -> object:
         with ledger.lock:
-            lasting[-1] += lasts and not ledger._db.in_transaction
-        return whole(ledger, durable=lasts)
+            lasting[-1] += durable and not ledger._db.in_transaction
+        return whole(ledger, durable=durable)
 
     monkeypatch.setattr(Ledger, "transaction", count)
     monkeypatch.setattr(push, "MAX_CHANGES", 2)
