@@ -56,7 +56,7 @@ OWN = {
     "api.web.steps:Steps._recall": "the same",
     "core.versions:decode_entry": "what this node stored itself",
     "core.json_documents:_members": "part of `merge_patch`",
-    "core.json_documents:_step": "part of `resolve_pointer`",
+    "core.json_documents:_get_child": "part of `resolve_pointer`",
     "folder.disk.identity:RootId.parse": "a note of our own ledger",
     "folder.ledger.lock:KeeperLock._other": "an answer of the kernel",
     "storage.content.files:Upload.feed": "bytes of a file, which nobody reads",
