@@ -210,8 +210,8 @@ class Absence:
         if not self.may_sync:
             raise AwayError(
                 "this node was away for longer than deletions are remembered; it will sync "
-                "again once the deletions that it missed are resolved: run aeorsync status "
-                "on that node"
+                "again once the deletions that it missed are resolved: on that node, run "
+                "aeorsync status"
             )
         if for_node and self._is_overdue():
             if self._held_since is None:
