@@ -1,15 +1,16 @@
-"""Does a node's part of each purge; see `storage.changes.purge`.
+"""Performs a node's share of each purge; see `storage.changes.purge`.
 
-    forget    what is kept of the past of the path, and what deletions hold that came later
-    rewrite   the snapshots and forks that have it. The node where it was purged does that; another
-              one only if it has not happened after `HELP_MS`
-    collect   all garbage at once, and leave nothing of it in any file
-    say       that this node has done all (`storage.records.purges`)
+    forget    remove the path's history, and the content of deletions that arrived later
+    rewrite   rewrite the snapshots and forks that contain the path. The originating node does
+              this; another node does it only if it has not happened after `HELP_MS`
+    collect   collect all garbage immediately, and erase it from every file
+    report    record that this node is done (`storage.records.purges`)
 
-Each look begins with what is there, and bytes are collected only when one has found nothing. So
-after a crash it goes on, and what a node brings later that was away is found as well. Once all
-members have done their part, a purge is not looked at any more, until one of them takes that back:
-its data folder is an older copy (`storage.records.purges`), or has imported an older export.
+Each pass starts from the current state, and garbage is collected only after a pass has found
+nothing. The work therefore resumes after a crash, and also covers data that an offline node
+delivers later. Once all members are done, a purge is no longer checked until a member withdraws
+its status. That happens if its data folder is an older copy (`storage.records.purges`) or it has
+imported an older export.
 """
 
 from collections.abc import Callable, Sequence

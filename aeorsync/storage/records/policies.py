@@ -1,13 +1,13 @@
-"""Stores what people say of folders, for all nodes of the cluster (`core.policies`).
+"""Stores folder policies for all nodes of the cluster (`core.policies`).
 
     /.aeordb-system/policies/<hash of the folder's path>.json
         {"path": "/photos/**", "consistency": "quorum", "conflicts": "keep", "writers": [7],
          "copies": 2, "zones": ["attic"], "keep_versions": 7776000}
 
-There is one record for each folder, and it replicates by the same code as all files. If two nodes
-change it at once, what was said last holds, as a whole, on every node; a change also beats a
-removal. A record that cannot be read is reported, and what it said before holds until this process
-ends. Where nobody knows what it said, no replaced version is too old to be kept.
+Each folder has one record, which replicates like an ordinary file. If two nodes change a record
+concurrently, the last write wins as a whole on every node. A change also wins over a removal. An
+unreadable record is reported, and its previous value applies until this process exits. If the
+previous value is unknown, replaced versions do not expire.
 """
 
 from collections.abc import Collection

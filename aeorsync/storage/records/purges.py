@@ -1,22 +1,23 @@
-"""Records of what was purged, and of how far each node is with it.
+"""Stores purge records and each node's progress on them.
 
     /.aeordb-system/purges/<id>/<path>       msgpack [[incarnation, n], ...], or `_OldVersions`
-    /.aeordb-system/purges/<id>.<node id>    text: what that node still has to do, if anything
+    /.aeordb-system/purges/<id>.<node id>    text: that node's remaining work, if any
 
-Who purged it, when and where, the version of the first one tells. Only the node itself writes the
-second. A node without one is away, or its version is older than purges. Both stay, since a node
-may come back after months. A filter of a link lets the first pass if it lets the path pass, or
-something in it.
+The version of the purge record identifies who purged the path, when, and on which node. Each node
+writes only its own status record. A node without a status record is offline, or runs a version
+that predates purges. Both records are kept, because a node may return after months. A peer
+connection's filter passes the purge record if it passes the path or anything below it.
 
 The record of a purge of old versions is a map. Nodes up to version 0.1.1907 skip a record that
-they cannot read as a vector: they remove nothing, and never say that they are done.
+they cannot read as a vector. They remove nothing and never report completion.
 
-So a purge of a folder can arrive at a node that has files in it which the purging node never saw.
-Its vector may cover their versions, since a node numbers its writes in all folders together.
-`PurgeScope` leaves these files alone.
+A purge of a folder can reach a node that has files in that folder which the purging node never
+saw. The purge's vector may cover their versions, because a node uses one counter for its writes in
+all folders. `PurgeScope` excludes these files.
 
-A data folder that was put back from a backup gets from its peers what the node has said since, and
-has not done it. So a node believes its own record only if a local record names that very version.
+A node restored from a backup receives its own later status records from its peers, although the
+restored data does not reflect that work. A node therefore trusts its own status record only if a
+local record names that exact version.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -1,10 +1,10 @@
-"""Stores what the nodes of the cluster are there for.
+"""Stores the roles of the cluster's nodes.
 
-    /.aeordb-system/roles/<node id>.json        {"replica_only": true}, by any root
-    /.aeordb-system/roles/<node id>.given.json  the same, by the settings of the node itself
+    /.aeordb-system/roles/<node id>.json        {"replica_only": true}, set by any root key
+    /.aeordb-system/roles/<node id>.given.json  the same, set by the node's own settings
 
-What the settings of a node say wins. Only the node itself writes that record, so two nodes write
-one at the same time only if two people change a role at once: then what was said last holds.
+A node's own settings take precedence, and only that node writes their record. Concurrent writes
+therefore occur only if two people change a role at the same time. The last write then wins.
 """
 
 import re

@@ -1,13 +1,13 @@
-"""Moves the data of a stopped node from one store to another: its folder, or a shared store.
+"""Moves a stopped node's data between two stores: its data folder or a shared store.
 
-    1. mark the target, so that no node starts with a part of the data
-    2. copy chunks and tree nodes, and check each; what is there already is not copied again
-    3. write all the rest in one transaction, which also removes the mark
+    1. mark the target, so that no node starts with partial data
+    2. copy and verify the chunks and tree nodes that the target lacks
+    3. write the remaining data in one transaction, which also removes the mark
     4. make the source unusable
 
-Whoever is interrupted calls it again. Before the third step, the source is as it was. Between the
-last two there are two complete stores; the next call keeps the one that was used since, and
-refuses if both were.
+An interrupted move is resumed by running it again. The source is unchanged before step 3. Between
+steps 3 and 4 there are two complete stores. The next attempt keeps the store that has been used
+since, and fails if both have been used.
 """
 
 from collections import deque
