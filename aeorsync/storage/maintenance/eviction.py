@@ -247,18 +247,19 @@ def describe(repository: Repository, now_ms: int) -> str | None:
     is_full = room.spare() < room.total() // _FREE_PART
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
-            "The disk is too full for some uploads. It keeps the last good version of"
-            f" {_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If files were"
-            " damaged, restore them first: aeorsync history FOLDER. If they are rewritten on"
-            " purpose, as backups are, give up their old versions: aeorsync policies set FOLDER"
-            ' --keep-versions 0. For other ways, see "The disk is full" in docs/troubles.md.'
+            "The disk is too full for some uploads. It keeps the last good version of "
+            f"{_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
+            "files were damaged, restore them first: aeorsync history FOLDER. If they are "
+            "rewritten on purpose, as backups are, give up their old versions: aeorsync "
+            'policies set FOLDER --keep-versions 0. For other ways, see "The disk is full" '
+            "in docs/troubles.md."
         )
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()
         sentences.append(
-            f"To free space, this node evicted {_count(report.evicted, 'old version')}"
-            f" ({format_size(report.evicted_bytes)}), most recently on {day}. Only a node that still"
-            " has an evicted version can restore it."
+            f"To free space, this node evicted {_count(report.evicted, 'old version')} "
+            f"({format_size(report.evicted_bytes)}), most recently on {day}. Only a node that "
+            "still has an evicted version can restore it."
         )
     return " ".join(sentences) or None
 

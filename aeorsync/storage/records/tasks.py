@@ -146,7 +146,7 @@ class CronBook:
         """Return an item by id. Raises `NotFoundError` if there is no such item."""
         item = self._items.get(item_id)
         if item is None:
-            raise NotFoundError(f"the timetable has no {item_id[:MAX_ID]}")
+            raise NotFoundError(f"the schedule has no item {item_id[:MAX_ID]}")
         return item
 
     def add(self, item: CronItem) -> None:
@@ -156,9 +156,9 @@ class CronBook:
         is taken, or there are too many items.
         """
         if item.id in self._items:
-            raise ConflictError(f"the timetable has {item.id} already")
+            raise ConflictError(f"the schedule already has an item {item.id}")
         if len(self._items) >= MAX_ITEMS:
-            raise ConflictError(f"a timetable has at most {MAX_ITEMS} items")
+            raise ConflictError(f"a schedule can have at most {MAX_ITEMS} items")
         if not 0 < len(item.id) <= MAX_ID or not item.id.isprintable() or "/" in item.id:
             raise BadRequestError(f"an id has 1 to {MAX_ID} characters, and no slash")
         self._save(item)

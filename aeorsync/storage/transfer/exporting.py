@@ -274,8 +274,9 @@ def _with_path_in_errors(key: bytes) -> Iterator[None]:
 
 def _stored_elsewhere_error(key: bytes) -> UnavailableError:
     return UnavailableError(
-        f"{format_tree_key(key)} cannot be exported: other nodes keep it; nothing was written. While"
-        " this node runs and reaches them, POST /versions/export sends everything"
+        f"{format_tree_key(key)} cannot be exported: other nodes keep it; nothing was "
+        "written. While this node runs and reaches them, POST /versions/export sends "
+        "everything"
     )
 
 
