@@ -1,4 +1,4 @@
-"""Stores what each node of the cluster says about itself.
+"""Stores the metadata that each node of the cluster publishes about itself.
 
     /.aeordb-system/nodes/<node id>.json
         {"name": "nas", "addresses": ["http://nas:6830"], "version": "0.1.0", "zone": "attic",

@@ -1,4 +1,4 @@
-"""Finds public links by their secrets, takes them along in moves, and counts how they are used.
+"""Finds public links by their secrets, updates them after moves, and counts their usage.
 
     /.aeordb-system/api-keys/<key id>.json                  the link: `core.auth.public_links`
     /.aeordb-system/link-uses/<key id>-<node id>.json       what this node has seen of its use

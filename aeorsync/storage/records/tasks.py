@@ -1,4 +1,4 @@
-"""Stores a node's background tasks, and its timetable of regular ones.
+"""Stores a node's background tasks, and its schedule of recurring tasks.
 
 Both are local records and do not replicate: each node has its own.
 
