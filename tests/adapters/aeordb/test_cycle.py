@@ -121,7 +121,7 @@ DEEDS = ("put here", "put there", "delete here", "delete there", "look", "tick",
     ]
 )
 @given(st.lists(st.tuples(st.sampled_from(DEEDS), st.sampled_from(PATHS)), max_size=14))
-def test_they_end_equal_and_then_stay_quiet(deeds: list[tuple[str, str]]) -> None:
+def test_nodes_converge_and_then_stay_idle(deeds: list[tuple[str, str]]) -> None:
     world = World()
     with patch.object(
         AeordbPeerBook, "forget", autospec=True, side_effect=AeordbPeerBook.forget
@@ -141,7 +141,7 @@ def test_they_end_equal_and_then_stay_quiet(deeds: list[tuple[str, str]]) -> Non
 @pytest.mark.parametrize("here", ["put here", "delete here"])
 @pytest.mark.parametrize("there", ["put there", "delete there"])
 @pytest.mark.parametrize("then", ["look", "tick", "tick, cut off"])
-def test_what_was_done_on_both_sides_of_one_state_is_all_kept(
+def test_concurrent_changes_on_both_sides_are_all_kept(
     here: str, there: str, then: str
 ) -> None:
     world = World()
@@ -160,7 +160,7 @@ def test_what_was_done_on_both_sides_of_one_state_is_all_kept(
         assert len(kept) == here.startswith("put") + there.startswith("put")
 
 
-def test_only_what_was_told_counts_when_ours_is_put_back_to_an_older_copy() -> None:
+def test_only_reported_states_count_after_a_restore_from_an_older_copy() -> None:
     world = World()
     world.theirs.put("/a", b"theirs")
     world.settle()
@@ -178,7 +178,7 @@ TURNS += [deed for first in DELETIONS for deed in (first, "put here", first, "pu
 
 
 @pytest.mark.parametrize("paths", [PATHS[:1], PATHS], ids=["one path", "by turns"])
-def test_one_deed_at_a_time_is_done_on_both_sides_and_never_a_conflict(
+def test_sequential_changes_replicate_without_conflicts(
     paths: Sequence[str],
 ) -> None:
     world = World()
@@ -201,7 +201,7 @@ def test_one_deed_at_a_time_is_done_on_both_sides_and_never_a_conflict(
 
 
 @pytest.mark.parametrize("is_cut_off", [False, True])
-def test_what_it_took_and_we_changed_since_is_no_change_of_its_own(*, is_cut_off: bool) -> None:
+def test_echo_of_a_superseded_sent_state_is_not_a_peer_change(*, is_cut_off: bool) -> None:
     world = World()
     put(world.ours, "/a", b"1")
     world.tick(is_cut_off=is_cut_off)
@@ -217,7 +217,7 @@ def test_what_it_took_and_we_changed_since_is_no_change_of_its_own(*, is_cut_off
 
 @pytest.mark.parametrize("deed", ["put there", "delete there"])
 @pytest.mark.parametrize("was_there", [True, False])
-def test_a_change_right_after_it_took_something_is_one_of_that(
+def test_peer_change_right_after_a_sync_is_based_on_the_sent_state(
     deed: str, *, was_there: bool
 ) -> None:
     world = World()
@@ -234,7 +234,7 @@ def test_a_change_right_after_it_took_something_is_one_of_that(
     assert list(world.ours.conflicts()) == []
 
 
-def test_a_change_after_an_answer_it_may_have_taken_in_part_is_kept() -> None:
+def test_change_after_a_partly_applied_response_is_kept() -> None:
     world = World()
     put(world.ours, "/a", b"before")
     world.settle()
@@ -249,7 +249,7 @@ def test_a_change_after_an_answer_it_may_have_taken_in_part_is_kept() -> None:
     assert contents == {b"ours", b"theirs"}
 
 
-def test_a_path_that_nobody_says_is_dealt_with_is_not_left_alone_for_ever() -> None:
+def test_unacknowledged_path_is_not_deferred_forever() -> None:
     world = World()
     put(world.ours, "/a", b"ours")
     world.tick()
@@ -272,7 +272,7 @@ def test_nothing_is_concluded_when_a_chunk_could_not_be_sent() -> None:
     assert files(world.ours) == world.theirs.files() == {"/a": b"ours"}
 
 
-def test_what_a_pulled_file_needs_and_is_here_outlives_a_garbage_collection_meanwhile() -> None:
+def test_existing_chunks_of_a_pulled_file_survive_concurrent_garbage_collection() -> None:
     class Slow(World):
         async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
             Collector(self.ours, clock).run()
@@ -289,7 +289,7 @@ def test_what_a_pulled_file_needs_and_is_here_outlives_a_garbage_collection_mean
 
 
 @pytest.mark.parametrize("is_file_lost", [False, True])
-def test_a_token_from_before_the_book_began_anew_deletes_nothing(*, is_file_lost: bool) -> None:
+def test_token_from_before_a_peer_state_reset_deletes_nothing(*, is_file_lost: bool) -> None:
     world = World()
     world.do("put here", "/a")
     world.settle()
