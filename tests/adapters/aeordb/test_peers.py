@@ -25,7 +25,7 @@ class _Healthy:
         return None
 
 
-def test_an_aeordb_node_is_there_until_it_misses_three_intervals() -> None:
+def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
     told: list[Presence] = []
 
     async def main() -> None:
