@@ -40,7 +40,7 @@ VECTORS = st.dictionaries(st.integers(1, 5), st.integers(1, 9)).map(
         ("/a.aeordb-logs", False),
     ],
 )
-def test_what_is_an_aeordb_nodes_own_is_known(path: str, *, expected: bool) -> None:
+def test_aeordb_internal_paths_are_recognized(path: str, *, expected: bool) -> None:
     assert is_private(path) is expected
 
 
@@ -51,7 +51,7 @@ def test_what_is_an_aeordb_nodes_own_is_known(path: str, *, expected: bool) -> N
     seq=st.integers(0, 99),
     mark=st.sampled_from(["", "0123456789abcdef"]),
 )
-def test_a_token_comes_back_as_it_was_printed(link: int, turn: int, seq: int, mark: str) -> None:
+def test_token_round_trips(link: int, turn: int, seq: int, mark: str) -> None:
     cursor = Cursor(7, seq)
     token = parse_token(format_token(link, turn, cursor, mark))
     assert token == (link, turn, format_hex(cursor), mark)
@@ -60,7 +60,7 @@ def test_a_token_comes_back_as_it_was_printed(link: int, turn: int, seq: int, ma
 @pytest.mark.parametrize(
     "text", ["", "ab" * 32, format_hex(Cursor(1, 2)), format_token(1, 1, Cursor(1, 2))[:-2]]
 )
-def test_nothing_else_is_a_token(text: str) -> None:
+def test_other_text_is_not_a_token(text: str) -> None:
     assert parse_token(text) is None
 
 
@@ -74,7 +74,7 @@ def test_pieces_are_cut_where_aeordb_cuts(sizes: tuple[int, ...]) -> None:
 
 @settings(max_examples=25)
 @given(VECTORS, VECTORS)
-def test_a_union_has_seen_what_either_had(
+def test_union_covers_both_vectors(
     a: tuple[tuple[int, int], ...], b: tuple[tuple[int, int], ...]
 ) -> None:
     both = union(a, b)
@@ -85,7 +85,7 @@ def test_a_union_has_seen_what_either_had(
     }
 
 
-def test_a_relative_link_and_what_it_becomes_there_have_one_mark() -> None:
+def test_relative_symlink_and_its_absolute_form_have_the_same_mark() -> None:
     path = TreePath("/d/link")
     assert absolute_target(path, "../a/./b") == "/a/b"
     assert absolute_target(path, "../../../out") == "/out"
@@ -95,7 +95,7 @@ def test_a_relative_link_and_what_it_becomes_there_have_one_mark() -> None:
 @pytest.mark.parametrize("marks", [[], [b"a"], [b"c", b"a", b"b", b"c"]])
 @pytest.mark.parametrize("told", [b"a", b"c"])
 @pytest.mark.parametrize("had", [None, b"a"])
-def test_only_what_it_neither_had_nor_was_given_is_a_change(
+def test_only_an_unknown_state_counts_as_a_peer_change(
     marks: list[bytes], told: bytes, had: bytes | None
 ) -> None:
     known = [KnownState(2, mark, ((n, 1),)) for n, mark in enumerate(marks, 1)]
