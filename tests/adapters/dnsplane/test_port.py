@@ -11,7 +11,7 @@ from aeorsync.adapters.dnsplane.port import Session, token_matches
 from aeorsync.api.state.caller_limits import Budget
 
 
-def test_an_empty_secret_is_known_to_nobody() -> None:
+def test_empty_secret_never_matches() -> None:
     assert not token_matches("", "")
     assert token_matches("sésame", "sésame")
     assert not token_matches("sesam", "sesame")
@@ -37,7 +37,7 @@ def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitabl
     asyncio.run(whole())
 
 
-def test_who_says_nothing_does_not_stay(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_silent_client_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(port, "AUTH_S", 0.05)
 
     async def client(reader: asyncio.StreamReader, _: asyncio.StreamWriter) -> None:
@@ -46,7 +46,7 @@ def test_who_says_nothing_does_not_stay(monkeypatch: pytest.MonkeyPatch) -> None
     talk(client)
 
 
-def test_a_message_that_memory_has_no_room_for_is_refused_before_it_is_read() -> None:
+def test_message_over_the_memory_budget_is_rejected_before_it_is_read() -> None:
     async def client(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(wire.encode(wire.Auth("t")) + wire.MAX_FRAME.to_bytes(4))
         told = await reader.read()
