@@ -47,7 +47,7 @@ def test_a_snapshot_deletes_only_what_its_node_wrote(repository: Repository) -> 
     assert take(repository, "new") == 0
 
 
-def test_what_somebody_has_changed_since_is_not_deleted(repository: Repository) -> None:
+def test_record_changed_by_someone_else_is_not_deleted(repository: Repository) -> None:
     take(repository, "x", A)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     put(repository, path, LONGER)
@@ -87,7 +87,7 @@ def test_names_cannot_lead_out_of_the_folder(repository: Repository) -> None:
     assert len(held(repository)) == 2
 
 
-def test_a_node_that_lost_its_count_is_heard_again(repository: Repository) -> None:
+def test_node_that_lost_its_sequence_number_is_accepted_again(repository: Repository) -> None:
     senders = Senders(RecordFiles(repository))
     senders.note(Snapshot("x", 9, 1000))
     assert not senders.is_newer(Snapshot("x", 9, 1000))
@@ -97,7 +97,7 @@ def test_a_node_that_lost_its_count_is_heard_again(repository: Repository) -> No
     assert not senders.is_newer(Snapshot("", 1, 1001))
 
 
-def test_the_time_of_an_answer_is_that_of_the_last_change() -> None:
+def test_response_timestamp_is_the_time_of_the_last_change() -> None:
     clock = FakeClock()
     repository = memory_repository(wall=clock)
     senders = Senders(RecordFiles(repository))
@@ -146,7 +146,7 @@ def test_a_snapshot_takes_nothing_that_is_in_conflict_with_its_record(
     assert held(repository) == list(later or [B])
 
 
-def test_a_folder_that_never_had_a_record_makes_nobody_delete_theirs(
+def test_folder_that_never_had_records_causes_no_remote_deletions(
     repository: Repository,
 ) -> None:
     put(repository, "/dnsrecords/README.txt", b"Records go here.")
