@@ -141,9 +141,7 @@ def test_nodes_converge_and_then_stay_idle(deeds: list[tuple[str, str]]) -> None
 @pytest.mark.parametrize("here", ["put here", "delete here"])
 @pytest.mark.parametrize("there", ["put there", "delete there"])
 @pytest.mark.parametrize("then", ["look", "tick", "tick, cut off"])
-def test_concurrent_changes_on_both_sides_are_all_kept(
-    here: str, there: str, then: str
-) -> None:
+def test_concurrent_changes_on_both_sides_are_all_kept(here: str, there: str, then: str) -> None:
     world = World()
     put(world.ours, "/a", b"base")
     world.settle()

@@ -50,7 +50,7 @@ def test_without_subscriptions_everything_is_exchanged() -> None:
         [replace(DOCS, database="dev/docs")],
     ],
 )
-def test_what_a_link_cannot_do_is_refused_not_guessed(wishes: list[Subscription]) -> None:
+def test_unsupported_subscriptions_are_rejected(wishes: list[Subscription]) -> None:
     with pytest.raises(BadRequestError, match="nothing was changed"):
         to_terms(wishes)
 
