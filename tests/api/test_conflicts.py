@@ -1,4 +1,4 @@
-"""Conflicts as people and clients see them, settle them and undo that."""
+"""Listing conflicts, resolving them and undoing a resolution through the API."""
 
 import base64
 from collections.abc import Iterator
@@ -24,13 +24,13 @@ from tests.support.repositories import exchange, files, get, memory_repository, 
 
 @pytest.fixture
 def other() -> Iterator[Repository]:
-    """Another node, whose clock is late, so that it loses."""
+    """Another node, whose clock is behind so that its versions lose."""
     with closing(memory_repository(9, FakeClock(1_600_000_000_000))) as repository:
         yield repository
 
 
 def disagree(call: Browser, other: Repository, *paths: str) -> None:
-    """Let both nodes change files at once."""
+    """Change the same files concurrently on both nodes."""
     put_many(call.repository, list(paths), b"base")
     exchange(call.repository, other)
     put_many(other, list(paths), b"theirs")
@@ -38,7 +38,7 @@ def disagree(call: Browser, other: Repository, *paths: str) -> None:
     exchange(call.repository, other)
 
 
-# Seeing
+# Listing
 @pytest.mark.parametrize(
     ("path", "url"), [("/a.txt", "/a.txt"), ("/ä b%25#?.txt", "/%C3%A4%20b%2525%23%3F.txt")]
 )
@@ -229,7 +229,7 @@ def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
         assert call.repository.head.root == root, (url, body)
 
 
-# Keeping both, giving one up
+# Keeping both versions, discarding one
 @pytest.mark.parametrize(
     ("pick", "texts"), [(None, (b"winner", b"loser")), ("loser", (b"loser", b"winner"))]
 )
@@ -283,7 +283,7 @@ def test_of_many_just_the_one_is_given_up_and_the_last_settles_the_conflict(call
     assert not committed(call, file("/a", b"next", base=told["etag"]))[0]["conflict"]
 
 
-# Many at once
+# Batch resolution
 def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
     return [(one["path"], one["resolved"]) for one in items]
 
@@ -381,13 +381,13 @@ def test_many_are_undone_each_for_itself_and_none_over_what_was_written_since(
     assert (conflicts(call), call.read("/b")) == (["/a", "/c"], b"since")
 
 
-# What a diff tells clients that keep conflicts
+# Conflicts in a diff, for clients that keep conflict copies
 def diff(call: Browser, **asked: object) -> Any:
     return call.json("POST", "/sync/diff", json=asked)
 
 
 def only(call: Browser, **asked: object) -> Any:
-    """The one file there is."""
+    """Return the only file in the diff."""
     [told] = diff(call, **asked)["changes"]["files_added"]
     return told
 
@@ -473,7 +473,7 @@ def test_a_loser_of_the_same_bytes_and_another_mode_is_not_dropped_by_an_edit(
     assert committed(call, file("/a", b"edited", base=only(call)["base"]))[0]["conflict"]
 
 
-# Folders in which nobody has to decide: the newest version holds, the others can come back
+# The "newest" policy: the newest version wins, and the others can be restored
 def say(call: Browser, what: str) -> None:
     call.repository.policies.change(TreePath("/auto"), {"conflicts": what}).result()
 

@@ -52,7 +52,7 @@ def delete(there: Served, path: str) -> None:
 
 
 def mark(there: Served, seq: int | None = None) -> str:
-    """The id of a place in the feed; of its end unless another is said."""
+    """Return the event id of a feed position, by default the end of the feed."""
     return f"{there.repository.head.seq if seq is None else seq}-{there.repository.epoch:x}"
 
 
@@ -66,7 +66,7 @@ def paths(event: Event) -> list[str]:
 
 
 async def told(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]:
-    """The next events about paths, until these many paths were told."""
+    """Read path events until ``count`` paths have been reported."""
     found: list[tuple[str | None, list[str]]] = []
     while sum(len(names) for _, names in found) < count:
         event = await stream.event()
@@ -75,7 +75,7 @@ async def told(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]
     return found
 
 
-# What is told
+# Event contents
 async def test_a_write_is_told_in_the_shape_of_aeordb(there: Served) -> None:
     async with there.listen(EVENTS) as stream:
         assert stream.response.headers["content-type"].startswith("text/event-stream")
@@ -187,7 +187,7 @@ async def test_no_line_is_too_long_for_programs_that_read_lines(there: Served) -
             assert len(msgspec.json.encode(event.data)) < 64_000
             found += paths(event)
             if len(found) < len(wanted):
-                # Who is cut off here goes on with the rest.
+                # A client that disconnects here resumes with the remaining paths.
                 async with there.listen(f"{EVENTS}?last_event_id={event.mark}") as other:
                     assert paths(await other.of(CREATED))[0] == wanted[len(found)]
     assert found == wanted
@@ -210,9 +210,9 @@ async def test_hearts_beat_with_the_real_node_and_move_the_mark(
         assert {event.kind for event in stream.seen} == {None}
 
 
-# Choosing
+# Filters
 async def test_a_prefix_hides_the_siblings_of_one_commit(there: Served) -> None:
-    write(there, "/3*3/d/old")  # a star is a letter where such a folder is
+    write(there, "/3*3/d/old")  # a star is literal if such a folder exists
     for top, prefix, wanted in (
         ("/1", "/1/d", ["/1/d", "/1/d/a"]),
         ("/2", "/2/d/", ["/2/d", "/2/d/a"]),
@@ -248,7 +248,7 @@ async def test_who_would_never_hear_anything_is_told_why(there: Served) -> None:
         assert stream.response.status_code == 200
 
 
-# What was missed
+# Missed events
 async def test_who_comes_back_is_told_what_was_missed(there: Served) -> None:
     async with there.listen(EVENTS) as stream:
         write(there, "/a")
@@ -365,7 +365,7 @@ async def test_no_more_than_the_end_of_the_feed_is_searched(there: Served) -> No
             assert await told(stream, 1) == [(CREATED, ["/g"])]
 
 
-# What many streams cost
+# The cost of many streams
 async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Served) -> None:
     async def hear() -> None:
         async with there.listen(EVENTS) as stream:
@@ -460,7 +460,7 @@ async def test_a_stream_that_breaks_is_closed_at_once() -> None:
     assert made.ag_frame is None
 
 
-# Pulses
+# Keep-alive heartbeats
 @pytest.fixture
 def pulse(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sse, "read_pulse", {"2": 0.02, "": 0}.__getitem__)
@@ -470,7 +470,7 @@ def pulse(monkeypatch: pytest.MonkeyPatch) -> None:
 def opened(
     app: App, token: str, send: Send, path: str = "/events/me", *, asks: bool = True
 ) -> "asyncio.Task[None]":
-    """Open a stream whose client stays."""
+    """Open a stream whose client never disconnects."""
     fields = {"Authorization": f"Bearer {token}", **(EVENT_STREAM_HEADERS if asks else {})}
     headers = [(name.lower().encode(), text.encode()) for name, text in fields.items()]
     scope = {"type": "http", "method": "GET", "path": path, "raw_path": path.encode()}
@@ -547,7 +547,7 @@ async def test_who_asks_for_a_pulse_has_one_and_nobody_else(call: Browser, path:
         opened(call.here.app, call.here.token, send, path, asks=send is not other)
         for send in (stuck, other, well)
     ]
-    # A stream that takes nothing does not hold up the pulses of others.
+    # A blocked stream does not delay the heartbeats of other streams.
     await until(lambda: well.call_count >= 6 and stuck.call_count >= 3 and other.call_count >= 2)
     assert (stuck.call_count, other.call_count) == (3, 2)  # the head, the first event, one pulse
     heads = [httpx.Headers(send.call_args_list[0].args[0]["headers"]) for send in (well, other)]
@@ -590,10 +590,10 @@ async def test_cycles_are_told_as_events_that_move_no_mark(there: Served) -> Non
         counts = {"operations_applied": 5, "conflicts_detected": 1}
         assert event.data["payload"] == {"peer_node_id": 2, "direction": "pull", **counts}
         assert event.id == seq
-        # Those who did not want it, or cannot, hear of the write next.
+        # Streams that filter the event out, or may not see it, receive the write next.
         put(repository, "/a", b"2")
         assert [(await one.event()).kind for one in streams] == ["entries_created"] * 3 + ["root"]
-    # Who comes back later is not told of what is past.
+    # Transient events are not replayed after a reconnect.
     async with there.listen("/system/events", **{"Last-Event-ID": event.mark}) as again:
         assert [(await again.event()).kind for _ in range(2)] == ["server_ready", CREATED]
         put(repository, "/a", b"3")

@@ -1,4 +1,4 @@
-"""Two processes that are one node: through either, a client gets what the caretaker answers."""
+"""Two processes form one node. Through either, a client gets the leader's response."""
 
 import asyncio
 import socket
@@ -23,12 +23,12 @@ from tests.support.loops import until
 
 pytestmark = pytest.mark.parametrize("kept_in", ["shared"], indirect=True)
 LINKED = {"X-Read": "local"}
-"""Sends any read to the caretaker."""
+"""Headers that force any read to be forwarded to the leader."""
 
 
 @dataclass
 class Pair:
-    """Both processes, each behind a socket; root, who calls the one that is not the caretaker."""
+    """Both processes, each on a socket, and a root client of the non-leader."""
 
     caretaker: Served
     other: Served
@@ -150,7 +150,7 @@ async def test_a_caretaker_that_is_gone_is_said_clearly(
 ) -> None:
     async def refusal() -> Any:
         stream = await both.client.get("/system/events")
-        # A page would never ask again after a refusal.
+        # A browser would never reconnect after an error status.
         assert (stream.status_code, stream.content) == (200, b":\n\n")
         reply = await both.client.get("/sync/conflicts")
         assert (reply.status_code, reply.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
@@ -162,7 +162,7 @@ async def test_a_caretaker_that_is_gone_is_said_clearly(
         both.other.here.node.caretaker.address = f"http://127.0.0.1:{deaf.getsockname()[1]}"
         await refusal()
         assert (await both.client.put("/files/a.txt", content=b"a")).status_code == 201
-    # Each takes the other for the caretaker, as for a moment when that changes.
+    # Each process considers the other the leader, as happens briefly during a handover.
     both.other.here.node.caretaker.address = both.caretaker.url
     both.caretaker.here.node.caretaker.address = both.other.url
     assert "another process begins" in await refusal()

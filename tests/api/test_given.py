@@ -1,4 +1,4 @@
-"""What a node is not given, it gets by no call that nodes make."""
+"""A peer cannot obtain anything outside its sync paths through any peer endpoint."""
 
 import asyncio
 import random
@@ -36,7 +36,7 @@ EDGE, OTHER = 42, 43
 
 
 class Linked(NoMember):
-    """A member with one link, to the edge."""
+    """A member with one peer connection, to the edge node."""
 
     def __init__(self, repository: Repository) -> None:
         self.roster = Roster(repository)
@@ -51,7 +51,7 @@ class Linked(NoMember):
 
 
 class Asker:
-    """A node that asks another one."""
+    """A peer that sends requests to the node."""
 
     def __init__(self, call: Browser, node_id: int) -> None:
         fields = {FROM_HEADER: str(node_id), "Accept": FRAMES_TYPE}
@@ -60,21 +60,21 @@ class Asker:
         self.cursor: str | None = None
 
     def news(self) -> set[bytes]:
-        """The keys of files in folders that it is told of since it last asked."""
+        """Return the keys of the files in folders that changed since the last request."""
         reply = self.post("/sync/diff", json={"cursor": self.cursor, "knowledge": True})
         self.header, items, self.end = read_frames(reply.content)
         self.cursor, self.keys = self.end.cursor, {key for key, _ in items}
         return {key for key in self.keys if b"\0" in key and not key.startswith(b".aeordb-")}
 
     def chunks(self, *names: bytes) -> set[bytes]:
-        """Which of some chunks it gets."""
+        """Return the subset of the chunks that the peer can download."""
         frames = frames_of(self.post_ids("/sync/chunks", content=b"".join(names)))
         return {framing.parse_chunk(one.payload).id for one in frames if one.kind is Kind.CHUNK}
 
 
 @pytest.fixture
 def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> Browser:
-    """A node that gives the edge nothing but /public."""
+    """A node that shares only /public with the edge node."""
 
     async def link() -> Linked:
         return Linked(repository)
@@ -104,7 +104,7 @@ def test_whoever_is_given_more_than_before_is_told_all_of_it(call: Browser) -> N
     assert edge.news() == {b"a\x001", b"b\x001"}
     member.change("/a/**")
     put_many(call.repository, ["/a/2", "/b/2"])
-    # Who had all needs no listing to go on with a part.
+    # Narrowing the sync paths needs no full listing.
     assert edge.news() == {b"a\x002"}
     member.change("/a/**", "/b/**")
     assert b"b\x002" in edge.news()
@@ -120,7 +120,7 @@ def test_the_name_of_a_chunk_opens_nothing_that_is_not_given(call: Browser) -> N
     public, private = chunk_id(b"public"), chunk_id(b"private")
     assert edge.chunks(public, private) == {public}
     assert other.chunks(public, private) == {public, private}
-    # What it was told of a moment ago it may fetch, though it has been replaced since.
+    # A chunk from a recent diff can be fetched although its file has been replaced.
     put(call.repository, "/public/b", b"short-lived")
     edge.news()
     put(call.repository, "/public/b", b"2")
@@ -137,7 +137,7 @@ def test_a_node_gets_all_that_its_part_is_made_of(call: Browser) -> None:
         system = [
             v for _, data in view.walk(SYSTEM, system=True) for v in decode_entry(data).versions
         ]
-    # Of a file also the lists of its chunks; of keys, users and members all.
+    # This includes the chunk lists of files and all keys, users and members.
     wanted = {
         name for one in (large, *contents_of(system)) for name in chunks_of(call.repository, one)
     }

@@ -1,4 +1,4 @@
-"""Diff and events for keys with rules: what they may read, and nothing that counts the rest."""
+"""Diffs and events show a restricted key only readable paths, and no count of the rest."""
 
 import json
 from typing import Any
@@ -105,7 +105,7 @@ async def test_an_event_has_no_hidden_sibling(there: Served, key: str) -> None:
         put_many(there.repository, ["/open/secret/x", "/other/y", "/open/z", "/open/secret/w"])
         assert await next_paths(stream) == ["/open/z"]
         put(there.repository, "/other/y2", b"1")
-        there.here.make_key(is_revoked=True)  # what is said of other keys ends no stream
+        there.here.make_key(is_revoked=True)  # a change to another key ends no stream
         put(there.repository, "/open/z2", b"1")
         assert await next_paths(stream) == ["/open/z2"]
 
@@ -134,7 +134,7 @@ async def test_what_is_about_no_path_is_for_root(there: Served) -> None:
 async def test_a_stream_ends_as_soon_as_its_key_may_something_else(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 60.0)  # not by the timer: by what the feed tells
+    monkeypatch.setattr(sse, "CHECK_S", 60.0)  # the feed must end the stream, not the timer
     for change in ({"is_revoked": True}, {"rules": RULES[1:]}, {"expires_at": 1}):
         key, record = there.here.make_key(rules=RULES)
         async with there.listen("/system/events", key) as stream:
@@ -144,7 +144,7 @@ async def test_a_stream_ends_as_soon_as_its_key_may_something_else(
 
 
 def test_a_file_is_in_no_conflict_with_a_folder_of_which_all_is_hidden() -> None:
-    # Such a folder has no entry of its own, as those that AeorDB nodes make.
+    # Such a folder has no entry of its own, like the folders that AeorDB nodes create.
     inside = {"/a": ("/a/secret",), "/b": ("/b/secret", "/b/known")}
     news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EntryTold, ("/a", "/b", "/c"))), inside=inside)
     told = news.filtered(lambda _: True, lambda path: "secret" not in path, "1", "")

@@ -21,7 +21,7 @@ def call(call: Browser) -> Browser:
 
 
 def key(call: Browser, *rules: tuple[str, str]) -> str:
-    """The key of a user with some (glob, flags)."""
+    """Create a key with (glob, flags) rules for a new user."""
     return call.here.make_key(user_id=uuid4(), rules=tuple(KeyRule(*rule) for rule in rules))[0]
 
 

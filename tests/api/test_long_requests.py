@@ -1,4 +1,4 @@
-"""Restores and changes of large folders wait for their caller's turn."""
+"""Restores and changes of large folders count against the caller's concurrency limit."""
 
 from unittest.mock import patch
 

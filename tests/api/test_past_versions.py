@@ -1,4 +1,4 @@
-"""A settled conflict can be taken back, whichever way it was settled."""
+"""A version discarded by resolving a conflict can be restored, however it was resolved."""
 
 from collections.abc import Callable
 from contextlib import closing
@@ -14,7 +14,7 @@ from tests.support.repositories import entry_at, memory_repository, pull, put
 
 
 def kept(call: Browser) -> dict[bytes, str]:
-    """What the history says was given up, and by which id each comes back."""
+    """Map the contents of each discarded version in the history to its version id."""
     rows = call.json("GET", "/versions/history/a")["kept"]
     ids = [row["version"] for row in rows if row["end"] != "in conflict"]
     return {call.read(f"/a?version={one}"): one for one in ids}
@@ -45,14 +45,14 @@ WAYS: dict[str, tuple[Callable[[Browser], httpx.Response], list[int] | None]] = 
     "write over both": (lambda call: call("PUT", "/files/a", content=b"merged"), [6, 5]),
     "write from both": (lambda call: call("PUT", "/files/a", headers=base_of_both(call)), None),
     "delete": (lambda call: call("DELETE", "/files/a"), [5]),
-    # As a folder does where nothing but the conflict copy is left, or that is moved over the file.
+    # A synced folder does this if only the conflict copy is left, or is moved over the file.
     "delete the loser": (
         lambda call: commit(call, deletes=[{"path": "/a", "base": side(call, 1, "etag")}]),
         None,
     ),
     "copy over the file": (lambda call: edit_the_winner(call, b"loser"), None),
 }
-"""Each with the sizes of what its answer says is kept."""
+"""Each way to resolve, with the sizes of the versions that its response lists as kept."""
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -64,7 +64,7 @@ def test_what_was_given_up_is_in_the_history_and_comes_back(call: Browser, way: 
     before, given = call.read("/a"), b"winner" if way == "copy over the file" else b"loser"
     told = restore(call, kept(call)[given]).json()
     assert (told["changed"], call.read("/a")) == (1, given)
-    # What was shown meanwhile is not lost by that either.
+    # The restore also keeps the version that it replaces.
     replaced = {call.read(f"/a?version={one['version']}") for one in told["kept"]}
     assert way == "delete" or before in replaced
 

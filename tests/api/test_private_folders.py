@@ -1,4 +1,4 @@
-"""A node that meets a private folder says what it is, and writes nothing into it by itself."""
+"""A node reports private folders and never writes into one on its own."""
 
 import io
 import zipfile
@@ -34,7 +34,7 @@ def make(call: Browser) -> None:
 
 
 def change(call: Browser) -> None:
-    """Change each kind of thing in it, and the plain file beside it."""
+    """Change each kind of entry in the private folder, and the plain file beside it."""
     later(call, 3600)
     put(call, ROOT, layout.MARKER_CONTENT + b"\n", layout.MARKER_TYPE)
     put(call, f"{STORE}/pepperAAA", b"sealed later")
@@ -45,7 +45,7 @@ def change(call: Browser) -> None:
 
 
 def state(call: Browser) -> dict[str, str]:
-    """The sign and the files of the store, with their hashes."""
+    """Return the hashes of the marker file and the files of the store."""
     items = call("GET", "/files/?depth=-1").json()["items"]
     return {one["path"]: one["content_hash"] for one in items if one["path"].startswith(ROOT)}
 
@@ -55,7 +55,7 @@ def post(call: Browser, url: str, **body: Any) -> Any:
 
 
 def mark(call: Browser) -> dict[str, tuple[str, dict[str, Any]]]:
-    """Keep the present; return the requests that lead back to it."""
+    """Record the current state and return the requests that restore it."""
     root = post(call, "/versions/snapshots", name="monday")["root_hash"]
     at = call.here.node.wall.now_ms() + 1000
     return {
@@ -185,7 +185,7 @@ def test_a_fork_brings_nothing_into_it(call: Browser) -> None:
     done = post(call, "/versions/forks/trial/promote")
     assert (done["changed"], done["private"]) == (2, [ROOT])
     assert state(call) == before
-    # What it changed there is not lost, and the rest is not applied twice.
+    # The fork keeps its changes to the private folder, and the rest is not applied twice.
     assert call("GET", f"/files{ROOT}?fork=trial").status_code == 404
     assert post(call, "/versions/forks/trial/promote")["changed"] == 0
 
@@ -228,12 +228,12 @@ def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
 
 def test_nothing_is_handed_into_it(call: Browser, share: Make) -> None:
     post(call, "/files/mkdir", path=STORE)
-    url = share(STORE, hand_in=True)["url"]  # none is made once the folder is private
+    url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
     make(call)
     before = state(call)
     reply = ask(call, f"{url}/a.txt", method="PUT", content=b"x")
     assert (reply.status_code, "private folder" in reply.text) == (403, True)
-    # Who hands in above it learns no names: these are taken, like any other.
+    # An upload link on the parent reveals no names: they count as taken, like any other.
     above = share("/home", hand_in=True)["url"]
     for name in "diary", "diary.private/a.txt":
         assert ask(call, f"{above}/{name}", method="PUT", content=b"x").status_code == 201

@@ -1,4 +1,4 @@
-"""A node that takes no changes of files from clients, and still does all the rest."""
+"""A read-only node rejects file changes from clients and serves all other requests."""
 
 from unittest.mock import AsyncMock
 
@@ -12,7 +12,7 @@ WHY = "this node takes no changes from clients"
 
 @pytest.fixture
 def call(call: Browser) -> Browser:
-    """A node that refuses, with files and a conflict."""
+    """A read-only node with files and a conflict."""
     for path, data in (("/a", b"a"), ("/d/b", b"b"), ("/c", b"1"), ("/c", b"2")):
         put(call.repository, path, data, base=())
     call.here.node.member.write_refusal = AsyncMock(return_value=WHY)

@@ -1,4 +1,4 @@
-"""What only a real connection shows: streams, bodies cut off, answers broken off."""
+"""Tests that need a real connection: streaming, truncated bodies, aborted responses."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""No key holds up others, or takes more than its share; too much is refused at once."""
+"""Resource limits: no key delays others, and oversized requests are rejected early."""
 
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -37,7 +37,7 @@ def key_with(
 
 @pytest.fixture
 def turns(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
-    """Who has taken turns for long work."""
+    """The callers that acquired a slot for long-running work."""
     taken: list[bytes] = []
     run = WalkLimit.run
 
@@ -175,7 +175,7 @@ def test_only_who_may_read_the_root_is_told_the_names_of_snapshots_and_forks(
         call("POST", f"/versions/{kind}", json={"name": "before the layoffs"})
         assert len(call.json("GET", f"/versions/{kind}", token=key)["items"]) == is_told
     call("PUT", "/files/team/plan", content=b"new")
-    # To others a history calls snapshots by their ids.
+    # For other callers, the history identifies snapshots by id.
     reply = call("GET", "/versions/history/team/plan", token=key)
     assert ("layoffs" in reply.text) == is_told
     called = reply.json()["history"][-1]["snapshot"]

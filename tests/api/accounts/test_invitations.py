@@ -1,4 +1,4 @@
-"""Codes that stand for a key, once."""
+"""Invitations: one-time codes that are exchanged for an API key."""
 
 import base64
 import json
@@ -31,7 +31,7 @@ def invite(call: Browser, token: str | None = None, **body: Any) -> dict[str, An
 
 
 def wrong(text: str) -> str:
-    """A code that is another one."""
+    """Return a different code with the same number."""
     return f"{text.partition('-')[0]}-{'zoo-zoo' if not text.endswith('zoo-zoo') else 'zoo-zone'}"
 
 
@@ -58,7 +58,7 @@ class Guest:
 
 
 def come(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
-    """What a machine gets that is invited and comes."""
+    """Create and accept an invitation, and return what the invited machine receives."""
     return Guest(call, invite(call, token, **body)["code"]).come()
 
 

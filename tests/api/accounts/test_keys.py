@@ -1,4 +1,4 @@
-"""/auth/keys and /auth/keys/admin: who makes, sees, renames and revokes which keys."""
+"""/auth/keys and /auth/keys/admin: who may create, list, rename and revoke API keys."""
 
 from typing import Any
 from uuid import UUID, uuid4
@@ -37,7 +37,7 @@ def ids(call: Browser, token: str | None = None) -> set[str]:
 
 
 def may(call: Browser, key: dict[str, Any]) -> set[str]:
-    """Which of three things a key may do."""
+    """Return which of "read", "write" and "more" the key is allowed to do."""
     put_many(call.repository, ["/docs/a", "/b"])
     tries = {
         "read": ("GET", "/files/docs/a"),
@@ -129,7 +129,7 @@ def test_a_key_that_is_made_while_its_maker_is_revoked_with_all_it_made_ends_too
     revoke = Accounts.revoke
 
     def overtaken(accounts: Accounts, *args: Any, **more: Any) -> Any:
-        accounts.add(record, stolen)  # the writer takes it first
+        accounts.add(record, stolen)  # this write is committed first
         return revoke(accounts, *args, **more)
 
     monkeypatch.setattr(Accounts, "revoke", overtaken)
@@ -171,7 +171,7 @@ def test_only_root_makes_keys_for_others_and_users_see_for_whom_they_may(call: B
     assert own == {"items": [{"user_id": ada, "username": "ada"}]}
 
 
-# Keys that are made with keys
+# Derived keys
 def test_a_key_made_with_a_limited_one_is_limited_as_well_and_ends_with_it(call: Browser) -> None:
     maker = make(call, rules=READ, expires_in_days=10)
     child = make(call, maker["key"], rules=ALL, expires_in_days=3650)

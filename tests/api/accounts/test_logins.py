@@ -1,4 +1,4 @@
-"""POST /auth/token and /auth/refresh: logging in, staying so, and who uses a token twice."""
+"""POST /auth/token and /auth/refresh: logins, refresh tokens and reuse detection."""
 
 from uuid import uuid4
 
@@ -154,7 +154,7 @@ def test_a_token_that_was_used_before_ends_its_whole_chain(call: Browser, key: s
     assert statuses(call, *given) == {401}
     for told in (third, second, first):
         assert use(call, told["refresh_token"]).status_code == 401
-    # The key and its other chains are as good as ever.
+    # The key and its other chains remain valid.
     assert statuses(call, other["token"], log_in(call, key).json()["token"]) == {200}
     for token in (other["refresh_token"], chain(call, key)):
         used(call, token)
@@ -214,7 +214,7 @@ def test_a_key_has_no_endless_number_of_chains_but_a_revoked_one_is_not_forgotte
     call.here.wait(60_000)
     told = log_in(call, text, include_refresh=True).json()
     assert len(list(call.here.node.accounts.chains.records.all(record.key_id.hex[:16]))) == 3
-    # Those that were used last stay.
+    # The most recently used chains remain.
     assert {use(call, token).status_code for token in (oldest, third)} == {200}
 
     used(call, used(call, told["refresh_token"]))

@@ -1,4 +1,4 @@
-"""/system/users: whom keys speak for."""
+"""/system/users: the users that API keys belong to."""
 
 from typing import Any
 from uuid import uuid4
@@ -106,7 +106,7 @@ def test_a_name_that_two_nodes_gave_at_once_is_shown_as_such(call: Browser) -> N
 
     first = call.here.make_user()
     twin = msgspec.structs.replace(first, user_id=uuid4(), created_at=first.created_at + 1)
-    # As replication brings it: without asking whether the name is free.
+    # Write the record as replication does, without checking that the name is free.
     call.here.node.accounts.users.records.commit(
         lambda found: found.put(str(twin.user_id), twin)
     ).result(30)

@@ -1,4 +1,4 @@
-"""Frames, as the asking node wants them compressed and filtered."""
+"""Frames are compressed and filtered as the requesting node asks."""
 
 import pytest
 
@@ -17,7 +17,7 @@ NAME = chunk_id(BODY)
 
 
 def chunk_frames(call: Browser, encoding: str, *names: bytes) -> tuple[list[Frame], str | None]:
-    """The frames of an answer, and how it was encoded before httpx undid that."""
+    """Return the frames of a response and its original content encoding."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, "Accept-Encoding": encoding}
     reply = call("POST", "/sync/chunks", content=b"".join(names), headers=headers)
     return frames_of(reply), reply.headers.get("content-encoding")

@@ -1,4 +1,4 @@
-"""The type of a file is the stated one, or guessed by its name and its beginning."""
+"""A file's media type is the declared one, or is guessed from its name and first bytes."""
 
 from contextlib import suppress
 
@@ -10,7 +10,7 @@ from aeorsync.api.bodies.media_types import HEAD_SIZE, UNKNOWN, content_type, pr
 from aeorsync.errors import BadRequestError
 
 STRING = b"text/plain;charset=UTF-8"
-"""What a web page says of every string."""
+"""The content type that a browser sends for every string body."""
 
 
 @pytest.mark.parametrize(

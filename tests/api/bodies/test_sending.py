@@ -1,4 +1,4 @@
-"""Files go out in batches; a chunk that is damaged here reaches its reader if a peer has it."""
+"""Files are sent in batches, and a locally damaged chunk is repaired from a peer."""
 
 import asyncio
 import random
@@ -30,7 +30,7 @@ NAME = chunk_id(b"precious")
 
 @dataclass
 class Helper(NoMember):
-    """A cluster that holds a chunk, as long as ``holds`` says so."""
+    """A fake cluster that can supply the chunk while ``holds`` is true."""
 
     repository: Repository | None = None
     holds: bool = True
@@ -50,7 +50,7 @@ def helper() -> Helper:
 
 @pytest.fixture
 def call(start: Start, tmp_path: Path, helper: Helper) -> Browser:
-    """Has a file ``/a`` whose one chunk is damaged."""
+    """A node with a file ``/a`` whose only chunk is damaged."""
     call = start(member=helper)
     helper.repository = call.repository
     put(call.repository, "/a", b"precious")
@@ -61,7 +61,7 @@ def call(start: Start, tmp_path: Path, helper: Helper) -> Browser:
 
 
 def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
-    """What a peer gets: (chunks, missing)."""
+    """Request the chunk as a peer and return (chunks, missing)."""
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE, CHUNKS_HEADER: manner}
     token = call.here.mint(scope=SYNC)
     reply = call("POST", "/sync/chunks", content=NAME, headers=headers, token=token)
@@ -109,7 +109,7 @@ def test_a_peer_that_wants_it_checked_gets_a_sound_one(call: Browser, helper: He
 def test_a_peer_that_wants_what_is_held_starts_no_search(call: Browser, helper: Helper) -> None:
     assert ask(call, "held") == ([], [NAME])
     assert helper.asked == []
-    # By now it is known to be lost, so that anybody else's question starts one.
+    # The chunk is now known to be lost, so an ordinary request starts a search.
     assert ask(call) == ([b"precious"], [])
 
 
@@ -149,7 +149,7 @@ def test_changes_are_told_though_the_chunk_list_of_a_file_is_damaged_here(
 
 
 def send(call: Browser, read: sending.Read, sent: list[Message], *, leaves: bool) -> None:
-    """Send a file to a client that stays or leaves."""
+    """Send a file to a client that stays connected or disconnects."""
     source = sending.Pieces(read, 0, batch=10)
     response = sending.FileResponse(200, [], source.gather(), source, call.here.node)
 

@@ -34,7 +34,7 @@ UNKNOWN = b"\x01" * 32
 
 
 def store(call: Browser, *texts: bytes) -> list[bytes]:
-    """Chunks that the node holds."""
+    """Store chunks on the node and return their ids."""
     for text in texts:
         call.repository.store_small(text)
     return [chunk_id(text) for text in texts]
@@ -64,7 +64,7 @@ def test_either_body_may_be_answered_in_either_form(common: Browser) -> None:
     [one] = store(common, b"one")
     asked = {"json": {"hashes": [one.hex()]}, "headers": {"Accept": FRAMES_TYPE}}
     assert in_frames(common, [], content=None, **asked)[0] == [(one, b"one")]
-    # In JSON bases change nothing.
+    # A JSON response ignores the bases.
     wants = encode_wants([one], {one: store(common, b"on")})
     for kind, body in ((IDS_TYPE, one), (WANTS_TYPE, wants)):
         told = common.json("POST", "/sync/chunks", content=body, headers={"Content-Type": kind})
@@ -200,7 +200,7 @@ def held(call: Browser) -> Browser:
 def ask(
     call: Browser, wanted: bytes, *bases: bytes, token: str | None = None, **headers: str
 ) -> list[Chunk | Delta]:
-    """What comes for a chunk when bases are named."""
+    """Request a chunk, offering delta bases, and return the chunks or deltas received."""
     headers |= {"Accept": FRAMES_TYPE, "Content-Type": WANTS_TYPE}
     body = encode_wants([chunk_id(wanted)], {chunk_id(wanted): [chunk_id(base) for base in bases]})
     frames = frames_of(call("POST", "/sync/chunks", content=body, headers=headers, token=token))

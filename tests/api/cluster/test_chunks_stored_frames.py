@@ -1,4 +1,4 @@
-"""Chunks that are sent as they lie in the files of the store."""
+"""Chunks are sent directly from the pack files of the store."""
 
 import asyncio
 import os
@@ -33,7 +33,7 @@ NAMES = [chunk_id(plain) for plain in PLAIN]
 
 
 class Giver:
-    """Answers everything with the same chunks; peers know those in ``elsewhere``."""
+    """An app that always sends the same chunks. Peers have the chunks in ``elsewhere``."""
 
     def __init__(self, repository: Repository, elsewhere: Collection[bytes] = ()) -> None:
         self.repository = repository
@@ -62,7 +62,7 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
 
 
 def fetched(giver: Giver, pause: float = 0) -> list[bytes]:
-    """The plain bytes of what comes, each chunk checked; the answer may break off."""
+    """Return the verified plain bytes of each chunk. The response may be aborted."""
     found: list[Chunk] = []
     decoder = Decoder()
 

@@ -1,4 +1,4 @@
-"""POST /sync/nodes: tree nodes for those who may see the whole tree, and for nobody else."""
+"""POST /sync/nodes: tree nodes are served only to callers that may see the whole tree."""
 
 import base64
 from typing import Any
@@ -92,7 +92,7 @@ def test_only_so_many_trees_are_kept_and_not_for_ever(
         shelf.put(repository.view())
         shelf.put(repository.view())
     assert missing() == set(told[:2])
-    # An answer ends where it is full.
+    # A response ends at its size limit.
     left = [repository.trees.bodies(told[-2:], most).rest for most in (1, 1 << 20)]
     assert left == [told[-1:], []]
     call.here.wait(20_000)

@@ -1,4 +1,4 @@
-"""``POST /sync/trash`` tells what is kept at deleted paths, and nothing that is hidden."""
+"""``POST /sync/trash`` lists the versions kept at deleted paths, except hidden ones."""
 
 from typing import Any
 from unittest.mock import patch

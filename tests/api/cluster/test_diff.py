@@ -32,7 +32,7 @@ FRAMES = {"Accept": FRAMES_TYPE}
 
 
 def diff(call: Browser, token: str | None = None, **body: Any) -> dict[str, Any]:
-    """The JSON answer."""
+    """Request a diff and return the JSON response."""
     reply = call("POST", "/sync/diff", json=body, token=token)
     assert (reply.status_code, reply.headers["content-type"]) == (200, "application/json")
     assert set(reply.json()["changes"]) == KINDS
@@ -68,7 +68,7 @@ def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: Browser)
     assert file["chunk_hashes"] == reply["chunk_hashes_needed"] == [name.hex()]
     assert file["content_hash"] == content_hash(b"hello").hex()
     assert (link["target"], link["hash"]) == ("/b/a.txt", symlink_identity("/l", "/b/a.txt").hex())
-    # The ETag is the one that a write may show.
+    # The ETag can be used for a conditional write.
     write = {"content": b"2", "headers": {"If-Match": file["etag"]}}
     assert [call.status("PUT", "/files/b/a.txt", **write) for _ in range(2)] == [201, 412]
 
@@ -191,7 +191,7 @@ def test_pages_are_led_on_by_the_token_alone_and_hold_what_a_peer_can_fetch(call
         assert not diff(call)["more"]
 
 
-# Places that lead nowhere
+# Invalid cursors
 def test_an_unknown_forged_foreign_or_future_place_starts_from_the_beginning(
     call: Browser,
 ) -> None:
@@ -223,7 +223,7 @@ def test_a_feed_that_was_cut_short_is_not_read_with_a_gap(call: Browser) -> None
     with patch.object(repository._store, "first_seq", return_value=repository.head.seq + 1):
         answer = diff(call, since_root_hash=root)
     assert (told(answer), answer["full"]) == ({"files_added": ["/a", "/b", "/c"]}, True)
-    # The same while it is read.
+    # The feed is truncated while it is being read.
     with patch.object(repository, "changes", return_value=repository.changes(0, 10)[2:]):
         reply = call("POST", "/sync/diff", json={"since_root_hash": root})
     assert (reply.status_code, reply.json()["code"]) == (409, "STALE")

@@ -1,4 +1,4 @@
-"""Whoever reads on to the end has the tree, whatever happens meanwhile."""
+"""A client that reads a diff to the end has the whole tree, despite concurrent writes."""
 
 from collections.abc import Callable
 from contextlib import closing
@@ -34,7 +34,7 @@ small = st.integers(1, 3)
 def read_along(
     history: list[Operation | str], repository: Repository, new: Callable[[], Any]
 ) -> list[Any]:
-    """Let readers come and read in turn while a history happens; in the end all catch up."""
+    """Interleave readers with a history of writes, then let all readers catch up."""
     readers = [new()]
     for number, event in enumerate(history):
         reader = readers[number % len(readers)]
@@ -99,9 +99,9 @@ def test_nothing_that_came_from_a_node_goes_back_to_it(history: list[Operation],
     target.apply(list(everything(source).items()), via=5).result(timeout=30)
     reader.catch_up()
     for key in reader.told[before:]:
-        # Only what is not the source's very own state is told to it.
+        # The source receives only entries that differ from its own.
         assert everything(target)[key] != everything(source).get(key)
-        # What it overrules of ours is kept, which is news to the source.
+        # Overwritten local versions are kept in the history, which is new to the source.
         assert key in ours or is_history_key(key)
     source.close()
     target.close()

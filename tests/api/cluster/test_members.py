@@ -1,4 +1,4 @@
-"""Which nodes are written down as members, and which are refused."""
+"""Which nodes are registered as members, and which are refused."""
 
 from types import SimpleNamespace
 
@@ -15,7 +15,7 @@ from tests.api.readers import read_frames
 
 @pytest.fixture
 def call(call: Browser) -> Browser:
-    """A member of which nothing is asked but the roster."""
+    """A node whose fake member provides little more than the roster."""
     member = SimpleNamespace(
         roster=call.here.node.member.roster, absence=NoMember.absence, links=NoMember.links
     )
