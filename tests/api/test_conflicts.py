@@ -42,7 +42,7 @@ def disagree(call: Browser, other: Repository, *paths: str) -> None:
 @pytest.mark.parametrize(
     ("path", "url"), [("/a.txt", "/a.txt"), ("/ä b%25#?.txt", "/%C3%A4%20b%2525%23%3F.txt")]
 )
-def test_a_conflict_is_told_in_the_shape_of_aeordb_and_more(
+def test_conflict_has_the_aeordb_fields_and_a_list_of_versions(
     call: Browser, other: Repository, path: str, url: str
 ) -> None:
     disagree(call, other, path)
@@ -85,7 +85,7 @@ def test_a_large_common_base_is_readable_only_where_a_snapshot_has_it(
     assert call("GET", told["href"]).content == base if has_snapshot else told["href"] is None
 
 
-def test_nothing_is_shown_without_a_conflict_or_of_the_system(
+def test_ordinary_and_system_paths_are_not_listed_as_conflicts(
     call: Browser, other: Repository
 ) -> None:
     put(call.repository, "/kept.txt", b"1")
@@ -100,7 +100,7 @@ def test_nothing_is_shown_without_a_conflict_or_of_the_system(
         assert call.status("GET", f"/sync/conflicts{url}") == 404, url
 
 
-def test_a_list_that_is_too_long_says_so(call: Browser) -> None:
+def test_truncated_conflict_list_sets_more(call: Browser) -> None:
     conflict(call, "/a", "/b", "/c")
     with patch("aeorsync.wire.limits.MAX_PAGE", 2):
         told = call.json("GET", "/sync/conflicts")
@@ -137,7 +137,7 @@ def test_a_file_that_lost_to_a_folder_can_be_read(call: Browser, other: Reposito
 
 # Picking
 @pytest.mark.parametrize("route", ["conflicts", "resolve"])
-def test_a_conflict_is_settled_for_all_nodes(call: Browser, other: Repository, route: str) -> None:
+def test_resolution_replicates_to_all_nodes(call: Browser, other: Repository, route: str) -> None:
     picks = {"/winner": 0, "/loser": 1, "/first id": 0, "/second id": 1}
     disagree(call, other, *picks)
     wanted = {}
@@ -153,7 +153,7 @@ def test_a_conflict_is_settled_for_all_nodes(call: Browser, other: Repository, r
     assert call.repository.head.root == other.head.root
 
 
-def test_without_a_word_the_winner_stays_as_when_one_dismisses(call: Browser) -> None:
+def test_empty_resolution_or_dismissal_keeps_the_winner(call: Browser) -> None:
     for body in (b"", b" ", b"{}", b'{"pick": null}'):
         conflict(call, path := f"/{len(body)}")
         told = call.json("POST", f"/sync/conflicts{path}", content=body)
@@ -181,7 +181,7 @@ def test_a_deletion_is_a_side_that_may_be_picked(
     assert (call.read("/a"), conflicts(call)) == (left, [])
 
 
-def test_who_looked_before_a_third_version_came_is_told(call: Browser) -> None:
+def test_resolution_with_a_stale_if_match_returns_412(call: Browser) -> None:
     conflict(call)
     before = show(call)["etag"]
     put(call.repository, "/a", b"third", base=())
@@ -190,7 +190,7 @@ def test_who_looked_before_a_third_version_came_is_told(call: Browser) -> None:
         assert (reply.status_code, conflicts(call)) == (status, left)
 
 
-def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
+def test_invalid_resolution_request_changes_nothing(call: Browser) -> None:
     put(call.repository, "/taken", b"taken")
     conflict(call)
     root, winner = call.repository.head.root, show(call)["versions"][0]["id"]
@@ -233,7 +233,7 @@ def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
 @pytest.mark.parametrize(
     ("pick", "texts"), [(None, (b"winner", b"loser")), ("loser", (b"loser", b"winner"))]
 )
-def test_keeping_both_saves_what_does_not_stay_beside_the_path_once(
+def test_keep_both_saves_the_other_version_beside_the_path_idempotently(
     call: Browser, pick: str | None, texts: tuple[bytes, bytes]
 ) -> None:
     conflict(call, "/d/a")
@@ -246,7 +246,7 @@ def test_keeping_both_saves_what_does_not_stay_beside_the_path_once(
     assert call.status("HEAD", f"/files/d/b?version={copy['version']}") == 200
 
 
-def test_an_empty_wish_to_give_up_keeps_older_servers_from_picking_the_winner(
+def test_empty_give_up_field_sent_to_guard_older_servers_is_ignored(
     call: Browser,
 ) -> None:
     conflict(call)
@@ -256,7 +256,7 @@ def test_an_empty_wish_to_give_up_keeps_older_servers_from_picking_the_winner(
     assert conflicts(call) == ["/a"]
 
 
-def test_both_are_kept_only_by_a_key_that_may_read_the_path_and_create_beside_it(
+def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     call: Browser,
 ) -> None:
     conflict(call, "/d/a")
@@ -269,7 +269,7 @@ def test_both_are_kept_only_by_a_key_that_may_read_the_path_and_create_beside_it
     assert settle(call, "/d/a", narrow).status_code == 200
 
 
-def test_of_many_just_the_one_is_given_up_and_the_last_settles_the_conflict(call: Browser) -> None:
+def test_versions_are_discarded_one_by_one_until_the_conflict_is_resolved(call: Browser) -> None:
     conflict(call, texts=[b"%d" % number for number in range(6)])
     for given in (2, 1, 3, 1, 1):
         versions = show(call)["versions"]
@@ -288,7 +288,7 @@ def resolved(items: list[dict[str, Any]]) -> list[tuple[str, bool]]:
     return [(one["path"], one["resolved"]) for one in items]
 
 
-def test_many_are_settled_at_once_by_name_or_by_folder_each_for_itself(call: Browser) -> None:
+def test_batch_resolves_each_conflict_independently_by_path_or_prefix(call: Browser) -> None:
     conflict(call, "/a", "/b", "/d/a.txt", "/d/e/b.txt", "/dd", "/e")
     put(call.repository, "/fine", b"1")
     items = settle(call, "", paths=["/a", "/b", "/fine", "/none"], pick="loser").json()["items"]
@@ -306,7 +306,7 @@ def test_many_are_settled_at_once_by_name_or_by_folder_each_for_itself(call: Bro
     assert ([one["path"] for one in items], conflicts(call)) == (["/dd", "/e"], [])
 
 
-def test_who_may_not_update_a_path_settles_nothing_there_and_learns_nothing(call: Browser) -> None:
+def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: Browser) -> None:
     conflict(call, "/open/a", "/readonly/b", "/hidden/c")
     token = call.here.key(("/open/**", "crudl---"), ("/readonly/**", "-r--l---"))
     items = settle(call, "", token, prefix="/", pick="winner").json()["items"]
@@ -320,7 +320,7 @@ def test_who_may_not_update_a_path_settles_nothing_there_and_learns_nothing(call
 
 # Undoing
 @pytest.mark.parametrize("asked", [{"pick": "winner"}, {"pick": "loser", "keep_both": "b"}])
-def test_the_answer_names_what_undoes_it(call: Browser, asked: dict[str, str]) -> None:
+def test_resolution_is_undone_with_the_version_in_its_response(call: Browser, asked: dict[str, str]) -> None:
     conflict(call)
     before = show(call)
     told = settle(call, undo=settle(call, **asked).json()["version"]).json()
@@ -337,7 +337,7 @@ def test_the_answer_names_what_undoes_it(call: Browser, asked: dict[str, str]) -
     assert list(files(call.repository)) == ["/a"]
 
 
-def test_what_was_combined_comes_apart_and_is_kept(call: Browser) -> None:
+def test_undoing_a_manual_merge_keeps_the_merged_version_in_history(call: Browser) -> None:
     conflict(call)
     call("PUT", "/files/a", content=b"combined")
     settled = call.json("GET", "/versions/history/a")["history"][0]["version"]
@@ -345,7 +345,7 @@ def test_what_was_combined_comes_apart_and_is_kept(call: Browser) -> None:
     assert (kept["size"], call.read(f"/a?version={kept['version']}")) == (8, b"combined")
 
 
-def test_whoever_may_resolve_may_undo_and_nobody_else(call: Browser) -> None:
+def test_undo_needs_the_same_permission_as_resolving(call: Browser) -> None:
     conflict(call, "/d/a")
     settled = settle(call, "/d/a").json()["version"]
     denied = settle(call, "/d/a", call.here.key(("/d/**", "cr-dl---")), undo=settled)
@@ -356,7 +356,7 @@ def test_whoever_may_resolve_may_undo_and_nobody_else(call: Browser) -> None:
     assert conflicts(call) == ["/d/a"]
 
 
-def test_who_read_what_settled_a_conflict_is_not_told_that_it_is_still_there(
+def test_undo_invalidates_the_last_modified_date_of_the_resolution(
     call: Browser,
 ) -> None:
     conflict(call)
@@ -368,7 +368,7 @@ def test_who_read_what_settled_a_conflict_is_not_told_that_it_is_still_there(
     assert call.status("PUT", "/files/a", headers={"If-Unmodified-Since": seen}) == 412
 
 
-def test_many_are_undone_each_for_itself_and_none_over_what_was_written_since(
+def test_batch_undo_is_per_path_and_never_overwrites_a_later_write(
     call: Browser,
 ) -> None:
     conflict(call, "/a", "/b", "/c")
@@ -392,14 +392,14 @@ def only(call: Browser, **asked: object) -> Any:
     return told
 
 
-def test_a_diff_tells_exact_times_and_no_base_where_there_is_no_conflict(call: Browser) -> None:
+def test_diff_has_exact_mtimes_and_no_base_without_a_conflict(call: Browser) -> None:
     committed(call, file("/d/a", mtime_ns=1_800_000_000_123_456_789))
     assert only(call)["mtime_ns"] == 1_800_000_000_123_456_789
     assert not {"base", "losers"} & set(only(call))
     assert diff(call)["changes"]["directories_added"][0]["mtime_ns"] > 0
 
 
-def test_a_diff_tells_the_losers_with_all_that_it_takes_to_keep_them(call: Browser) -> None:
+def test_diff_lists_losing_versions_with_their_chunks_and_etags(call: Browser) -> None:
     conflict(call, texts=[b"first", b"second", b"third"])
     winner = only(call)
     second, first = winner["losers"]
@@ -431,7 +431,7 @@ def test_a_base_from_a_diff_edits_just_that_version(call: Browser) -> None:
     assert [loser["etag"] for loser in told["losers"]] == [edit["etag"]]
 
 
-def test_a_change_of_the_losers_alone_is_told_although_the_winner_stays(call: Browser) -> None:
+def test_diff_reports_a_change_to_losing_versions_only(call: Browser) -> None:
     conflict(call, texts=[b"first", b"second", b"third"])
     told, since = only(call), diff(call)["root_hash"]
     given = settle(call, give_up=told["losers"][1]["version"]).json()
@@ -448,7 +448,7 @@ def test_a_change_of_the_losers_alone_is_told_although_the_winner_stays(call: Br
     assert ("losers" in modified, changes["files_added"]) == (False, [])
 
 
-def test_an_edit_is_in_conflict_with_a_deletion_and_refused_where_a_folder_came(
+def test_edit_conflicts_with_a_deletion_and_fails_if_a_folder_replaced_it(
     call: Browser,
 ) -> None:
     put_many(call.repository, ["/a", "/b"])
@@ -482,7 +482,7 @@ def losers(call: Browser) -> list[int]:
     return [len(one.get("losers", ())) for one in diff(call)["changes"]["files_added"]]
 
 
-def test_only_where_and_while_somebody_has_to_decide_is_there_a_conflict(call: Browser) -> None:
+def test_conflicts_are_hidden_while_the_newest_policy_applies(call: Browser) -> None:
     say(call, "newest")
     conflict(call, "/auto/a", "/b")
     assert (conflicts(call), losers(call)) == (["/b"], [0, 1])
@@ -500,7 +500,7 @@ def test_only_where_and_while_somebody_has_to_decide_is_there_a_conflict(call: B
     assert conflicts(call) == ["/b"]
 
 
-def test_the_version_that_is_not_the_newest_is_listed_and_comes_back(call: Browser) -> None:
+def test_version_that_lost_under_the_newest_policy_can_be_restored(call: Browser) -> None:
     say(call, "newest")
     conflict(call, "/auto/a")
     [lost] = call.json("GET", "/versions/history/auto/a")["kept"]
@@ -523,7 +523,7 @@ def test_nodes_agree_on_the_newest_but_a_file_and_a_folder_stay_a_conflict(
     assert conflicts(call) == [one.path for one in other.conflicts()] == ["/auto/both"]
 
 
-def test_what_is_hidden_in_a_folder_gives_a_key_nothing_to_decide(
+def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(
     call: Browser, other: Repository
 ) -> None:
     say(call, "newest")
