@@ -76,7 +76,7 @@ async def told(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]
 
 
 # Event contents
-async def test_a_write_is_told_in_the_shape_of_aeordb(there: Served) -> None:
+async def test_write_event_has_the_aeordb_format(there: Served) -> None:
     async with there.listen(EVENTS) as stream:
         assert stream.response.headers["content-type"].startswith("text/event-stream")
         ready = await stream.event()
@@ -100,7 +100,7 @@ async def test_a_write_is_told_in_the_shape_of_aeordb(there: Served) -> None:
     }
 
 
-async def test_overwrites_deletions_folders_links_and_conflicts_are_told(there: Served) -> None:
+async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(there: Served) -> None:
     def types() -> list[str]:
         return [entry["entry_type"] for entry in stream.seen[-1].data["payload"]["entries"]]
 
@@ -124,7 +124,7 @@ async def test_overwrites_deletions_folders_links_and_conflicts_are_told(there: 
         assert [event.id for event in stream.seen[-2:]] == [before, before + 1]
 
 
-async def test_who_has_all_that_an_event_led_to_sees_it_by_its_root(there: Served) -> None:
+async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: Served) -> None:
     for token in (there.here.token, key_of_a_user(there, "**")):
         async with there.listen(f"{EVENTS}?path_prefix=/d", token) as stream:
             for text in (b"1", b"2"):
@@ -134,7 +134,7 @@ async def test_who_has_all_that_an_event_led_to_sees_it_by_its_root(there: Serve
                 assert event.data["payload"]["root_hash"] == answer.json()["root_hash"]
 
 
-async def test_snapshots_and_forks_are_told_and_what_is_in_them_is_not(there: Served) -> None:
+async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(there: Served) -> None:
     async def after(method: str, url: str, **body: str) -> tuple[str | None, str, str]:
         await there.call(method, f"/versions/{url}", json=body)
         event = await stream.event()
@@ -165,7 +165,7 @@ async def test_snapshots_and_forks_are_told_and_what_is_in_them_is_not(there: Se
         assert await after("DELETE", "snapshots/s") == ("versions_deleted", "s", "snapshot")
 
 
-async def test_the_system_namespace_is_never_told(there: Served) -> None:
+async def test_system_namespace_emits_no_events(there: Served) -> None:
     path = parse("/.aeordb-system/k", allow_system=True)
     state = operations.FileState(there.repository.store_small(b"1"), "text/plain")
     async with there.listen(EVENTS) as stream:
@@ -177,7 +177,7 @@ async def test_the_system_namespace_is_never_told(there: Served) -> None:
         assert await told(stream, 1) == [(CREATED, ["/a"])]
 
 
-async def test_no_line_is_too_long_for_programs_that_read_lines(there: Served) -> None:
+async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: Served) -> None:
     wanted, found = [f"/{number:03}{'ä' * 100}" for number in range(400)], []
     async with there.listen(EVENTS) as stream:
         await stream.event()
@@ -193,7 +193,7 @@ async def test_no_line_is_too_long_for_programs_that_read_lines(there: Served) -
     assert found == wanted
 
 
-async def test_hearts_beat_with_the_real_node_and_move_the_mark(
+async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "BEAT_S", 0.05)
@@ -226,7 +226,7 @@ async def test_a_prefix_hides_the_siblings_of_one_commit(there: Served) -> None:
             assert "server_ready" not in {event.kind for event in stream.seen}
 
 
-async def test_only_the_types_asked_for_are_told(there: Served) -> None:
+async def test_events_parameter_filters_by_event_type(there: Served) -> None:
     async with there.listen(f"{EVENTS}?events=entries_deleted,%20entries_updated") as stream:
         assert (await stream.event()).kind is None
         write(there, "/a")
@@ -234,7 +234,7 @@ async def test_only_the_types_asked_for_are_told(there: Served) -> None:
         assert await told(stream, 1) == [(DELETED, ["/a"])]
 
 
-async def test_who_would_never_hear_anything_is_told_why(there: Served) -> None:
+async def test_filter_that_can_never_match_is_rejected_with_a_reason(there: Served) -> None:
     for query, status, text in (
         ("events=entries_creatd", 400, CREATED),
         ("events=entries_created,x", 400, CREATED),
@@ -249,7 +249,7 @@ async def test_who_would_never_hear_anything_is_told_why(there: Served) -> None:
 
 
 # Missed events
-async def test_who_comes_back_is_told_what_was_missed(there: Served) -> None:
+async def test_reconnecting_client_receives_missed_events(there: Served) -> None:
     async with there.listen(EVENTS) as stream:
         write(there, "/a")
         last = (await stream.of(CREATED)).mark
@@ -270,7 +270,7 @@ async def test_who_comes_back_is_told_what_was_missed(there: Served) -> None:
         assert await told(stream, 1) == [(CREATED, ["/c"])]
 
 
-async def test_who_was_away_or_cannot_keep_up_is_told_all_in_pages(
+async def test_reconnecting_or_slow_client_catches_up_in_pages(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(file_events, "PAGE_ROWS", 2)
@@ -284,7 +284,7 @@ async def test_who_was_away_or_cannot_keep_up_is_told_all_in_pages(
         assert found == [f"/{number}" for number in range(4, 10)]
 
 
-async def test_a_place_that_is_not_in_the_feed_means_to_list_again(there: Served) -> None:
+async def test_unknown_last_event_id_causes_a_reset(there: Served) -> None:
     write(there, "/q/a")
     epoch = f"{there.repository.epoch:x}"
     ours = [f"{row}-{epoch}" for row in (99999, "9" * 30, "٣")]
@@ -298,7 +298,7 @@ async def test_a_place_that_is_not_in_the_feed_means_to_list_again(there: Served
 
 
 @pytest.mark.parametrize("has_rules", [False, True])
-async def test_who_is_cut_off_before_its_reset_still_gets_one(
+async def test_client_that_disconnects_before_its_reset_still_receives_one(
     there: Served, *, has_rules: bool
 ) -> None:
     key = await asyncio.to_thread(key_of_a_user, there, "/**") if has_rules else None
@@ -310,7 +310,7 @@ async def test_who_is_cut_off_before_its_reset_still_gets_one(
         assert (await stream.event()).kind == "reset"
 
 
-async def test_a_gap_in_the_feed_means_to_list_again(there: Served) -> None:
+async def test_gap_in_the_feed_causes_a_reset(there: Served) -> None:
     write(there, "/a", "/b")
     assert file_events.read_page(there.repository, 0, 1) is not None
     with patch.object(there.repository, "changes", return_value=there.repository.changes(1, 9)):
@@ -321,7 +321,7 @@ async def test_a_gap_in_the_feed_means_to_list_again(there: Served) -> None:
             assert (await stream.of("reset")).mark == mark(there)
 
 
-def test_the_last_events_come_first_each_with_its_time(
+def test_last_parameter_replays_recent_events_with_their_timestamps(
     loop: asyncio.Runner, tmp_path: Path, start: Start
 ) -> None:
     with browsing(loop, tmp_path) as before:
@@ -344,7 +344,7 @@ def test_the_last_events_come_first_each_with_its_time(
     loop.run(listen(start().here))
 
 
-async def test_past_events_are_chosen_as_those_to_come(there: Served) -> None:
+async def test_replayed_events_are_filtered_like_live_events(there: Served) -> None:
     write(there, "/d/a", "/e/a", "/d/b", "/e/b")
     delete(there, "/d/a")
     async with there.listen(f"{EVENTS}?last=9&path_prefix=/d") as stream:
@@ -356,7 +356,7 @@ async def test_past_events_are_chosen_as_those_to_come(there: Served) -> None:
         assert await told(stream, 2) == [(CREATED, ["/e/a"]), (CREATED, ["/e/b"])]
 
 
-async def test_no_more_than_the_end_of_the_feed_is_searched(there: Served) -> None:
+async def test_replay_searches_only_the_end_of_the_feed(there: Served) -> None:
     write(there, "/a", "/b", "/c", "/d", "/e", "/f")
     with patch.multiple(file_events, PAGE_ROWS=2, MAX_BACK=4):
         async with there.listen(f"{EVENTS}?last=9") as stream:
@@ -366,7 +366,7 @@ async def test_no_more_than_the_end_of_the_feed_is_searched(there: Served) -> No
 
 
 # The cost of many streams
-async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Served) -> None:
+async def test_streams_share_one_feed_read_and_one_stats_computation(there: Served) -> None:
     async def hear() -> None:
         async with there.listen(EVENTS) as stream:
             await told(stream, 1)
@@ -384,7 +384,7 @@ async def test_all_streams_share_one_reading_and_one_making_of_figures(there: Se
 
 
 @pytest.mark.parametrize(("rows", "held"), [(file_events.PAGE_ROWS, 4), (1, 64)])
-async def test_pages_that_are_held_for_others_have_a_bound(rows: int, held: int) -> None:
+async def test_shared_page_cache_is_bounded(rows: int, held: int) -> None:
     read = patch.object(file_events, "read_page", lambda _, after, __: Page([], after + rows))
     with closing(memory_repository()) as repository, read:
         teller = file_events.SharedFeedReader(repository, FakeClock())
@@ -394,7 +394,7 @@ async def test_pages_that_are_held_for_others_have_a_bound(rows: int, held: int)
 
 
 # The end of a stream
-async def test_a_stream_ends_when_its_client_goes_or_the_node_does(there: Served) -> None:
+async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: Served) -> None:
     bus = there.here.node.bus
     async with there.listen(EVENTS) as stream:
         await stream.event()
@@ -425,7 +425,7 @@ async def test_a_stream_ends_when_its_user_is_deactivated(
 
 
 @pytest.mark.parametrize("meanwhile", ["silence", "news without end", "a feed that outgrows it"])
-async def test_a_stream_ends_when_its_token_expires_and_nothing_puts_that_off(
+async def test_stream_ends_when_its_token_expires_even_while_busy(
     there: Served, monkeypatch: pytest.MonkeyPatch, meanwhile: str
 ) -> None:
     async def make_noise() -> None:
@@ -449,7 +449,7 @@ async def test_a_stream_ends_when_its_token_expires_and_nothing_puts_that_off(
     noise.cancel()
 
 
-async def test_a_stream_that_breaks_is_closed_at_once() -> None:
+async def test_event_generator_is_closed_when_the_connection_breaks() -> None:
     async def endless() -> AsyncGenerator[bytes, None]:
         while True:
             yield b"x"
@@ -514,7 +514,7 @@ async def test_a_slow_client_hears_nothing_of_what_came_after_its_key_ended(
         (EVENTS, "web.sse.EventStream.__call__"),
     ],
 )
-async def test_a_key_that_ends_while_its_stream_begins_or_reads_hears_nothing_later(
+async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
     there: Served, path: str, step: str
 ) -> None:
     key, record = await asyncio.to_thread(there.here.make_key)
@@ -571,7 +571,7 @@ async def test_a_stream_has_a_pulse_while_the_node_starts_and_ends_when_it_has()
     assert (set(pulses), end) == ({sse.EMPTY}, b"")
 
 
-async def test_cycles_are_told_as_events_that_move_no_mark(there: Served) -> None:
+async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(there: Served) -> None:
     repository, node = there.repository, there.here.node
     node.sync_stats.listen(lambda: node.bus.publish(Committed(repository.head, ())))
     put(repository, "/a", b"1")
