@@ -49,7 +49,7 @@ def both(there: Served, start: Start) -> Iterator[Pair]:
     second.run(stack.aclose())
 
 
-async def test_files_and_errors_come_through_as_they_are(both: Pair) -> None:
+async def test_files_and_errors_are_forwarded_unchanged(both: Pair) -> None:
     async def pieces() -> AsyncIterator[bytes]:
         for at in range(0, len(data), 100_000):
             yield data[at : at + 100_000]
@@ -70,7 +70,7 @@ async def test_files_and_errors_come_through_as_they_are(both: Pair) -> None:
     assert (missing.status_code, missing.json()["code"]) == (404, "NOT_FOUND")
 
 
-async def test_paths_arrive_as_they_were_sent_and_an_answer_has_each_field_once(
+async def test_paths_are_forwarded_verbatim_and_headers_are_not_duplicated(
     both: Pair,
 ) -> None:
     for path in ("a/../b", "a/./b", "a%2Fb", "%3F", "a//b", "ä", "a?limit=ä", "%ff", "x/.."):
@@ -96,7 +96,7 @@ async def test_paths_arrive_as_they_were_sent_and_an_answer_has_each_field_once(
         assert fields == sorted(name for name, _ in direct.headers.multi_items())
 
 
-async def test_an_event_stream_comes_through_and_ends_with_its_client(both: Pair) -> None:
+async def test_event_stream_is_forwarded_and_ends_with_its_client(both: Pair) -> None:
     node = both.caretaker.here.node
     async with both.other.listen("/system/events") as stream:
         assert ((await stream.event()).kind, node.bus.listeners) == ("server_ready", 1)
@@ -108,7 +108,7 @@ async def test_an_event_stream_comes_through_and_ends_with_its_client(both: Pair
     await until(lambda: not node.bus.listeners)
 
 
-async def test_the_caretaker_learns_where_a_request_came_from_and_nobody_else_can_say(
+async def test_leader_receives_the_client_address_and_rejects_a_forged_one(
     both: Pair,
 ) -> None:
     node, afar = both.caretaker.here.node, client_of(both.other.here.app, "192.0.2.7")
@@ -130,7 +130,7 @@ async def test_the_caretaker_learns_where_a_request_came_from_and_nobody_else_ca
     assert list(node.limits.address_logins._times) == ["192.0.2.7", "127.0.0.1"]
 
 
-async def test_only_the_caretaker_answers_what_needs_links_or_a_code(both: Pair) -> None:
+async def test_requests_that_need_peers_or_invitations_go_to_the_leader(both: Pair) -> None:
     requests = both.caretaker.here.node.counters.requests
     forwarded = ["/sync/health", "/sync/history", "/sync/status", "/files/deleted"]
     forwarded += ["/files/?consistency=quorum"]
@@ -145,7 +145,7 @@ async def test_only_the_caretaker_answers_what_needs_links_or_a_code(both: Pair)
     assert (got.label, told.json()["state"]) == ("laptop", "used")
 
 
-async def test_a_caretaker_that_is_gone_is_said_clearly(
+async def test_unreachable_leader_gives_a_clear_error(
     both: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def refusal() -> Any:
@@ -168,7 +168,7 @@ async def test_a_caretaker_that_is_gone_is_said_clearly(
     assert "another process begins" in await refusal()
 
 
-async def test_a_lost_chunk_is_read_where_peers_can_be_asked(both: Pair) -> None:
+async def test_read_of_a_lost_chunk_is_forwarded_to_the_leader_for_repair(both: Pair) -> None:
     node, data = both.caretaker.here.node, bytes(range(256)) * 100
     assert (await both.client.put("/files/a.bin", content=data)).status_code == 201
     await node.caretaker.catch_up()
