@@ -85,7 +85,7 @@ def call(start: Start, loop: asyncio.Runner, tmp_path: Path) -> Browser:
     return start(member=member, repository=repository)
 
 
-def test_the_edge_is_told_of_its_part_alone_and_others_of_all(call: Browser) -> None:
+def test_restricted_peer_receives_only_its_sync_paths(call: Browser) -> None:
     edge, other = Asker(call, EDGE), Asker(call, OTHER)
     put_many(call.repository, ["/public/a", "/private/a", "/private/gone"])
     call.json("DELETE", "/files/private/gone")
@@ -97,7 +97,7 @@ def test_the_edge_is_told_of_its_part_alone_and_others_of_all(call: Browser) -> 
     assert edge.news() == set()
 
 
-def test_whoever_is_given_more_than_before_is_told_all_of_it(call: Browser) -> None:
+def test_widening_sync_paths_sends_the_newly_included_files(call: Browser) -> None:
     edge, member = Asker(call, EDGE), call.here.node.member
     member.change()
     put_many(call.repository, ["/a/1", "/b/1"])
@@ -113,7 +113,7 @@ def test_whoever_is_given_more_than_before_is_told_all_of_it(call: Browser) -> N
     assert b"b\x002" in edge.news()
 
 
-def test_the_name_of_a_chunk_opens_nothing_that_is_not_given(call: Browser) -> None:
+def test_restricted_peer_cannot_fetch_chunks_outside_its_sync_paths(call: Browser) -> None:
     edge, other = Asker(call, EDGE), Asker(call, OTHER)
     put(call.repository, "/public/a", b"public")
     put(call.repository, "/private/a", b"private")
@@ -127,7 +127,7 @@ def test_the_name_of_a_chunk_opens_nothing_that_is_not_given(call: Browser) -> N
     assert edge.chunks(chunk_id(b"short-lived"))
 
 
-def test_a_node_gets_all_that_its_part_is_made_of(call: Browser) -> None:
+def test_restricted_peer_can_fetch_chunk_lists_and_system_records(call: Browser) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
     commit_framed(call, [file("/public/large", *parts)], parts).raise_for_status()
     large = entry_at(call.repository, "/public/large").versions[0].content
@@ -144,7 +144,7 @@ def test_a_node_gets_all_that_its_part_is_made_of(call: Browser) -> None:
     assert Asker(call, EDGE).chunks(*wanted) == wanted
 
 
-def test_tree_nodes_snapshots_and_forks_stay_where_everything_is(call: Browser) -> None:
+def test_restricted_peer_gets_no_tree_nodes_snapshots_or_forks(call: Browser) -> None:
     put(call.repository, "/public/a", b"1")
     for kind in ("snapshots", "forks"):
         call.json("POST", f"/versions/{kind}", json={"name": kind})
