@@ -32,7 +32,7 @@ def diff(call: Browser, key: str, since: Any = None, **body: object) -> Any:
     return call.json("POST", "/sync/diff", json=body, token=key)
 
 
-def test_a_diff_tells_of_readable_paths_whatever_is_asked(call: Browser, key: str) -> None:
+def test_diff_lists_only_readable_paths_whatever_the_request_selects(call: Browser, key: str) -> None:
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
         assert told(reply) == {"files_added": ["/open/a"]}, asked
@@ -40,7 +40,7 @@ def test_a_diff_tells_of_readable_paths_whatever_is_asked(call: Browser, key: st
     assert told(diff(call, key, paths=["/other/**"])) == {}
 
 
-def test_changes_and_deletions_of_what_is_hidden_are_not_told(call: Browser, key: str) -> None:
+def test_diff_omits_changes_and_deletions_of_hidden_paths(call: Browser, key: str) -> None:
     first = diff(call, key)
     call("DELETE", "/files/open/secret?recursive=true")
     call("DELETE", "/files/other/c")
@@ -70,7 +70,7 @@ def test_a_token_tells_nothing_and_is_good_under_the_rules_it_was_given_under(
     assert (reply["full"], told(reply)) == (True, {"files_added": ["/open/a", "/other/c"]})
 
 
-def test_no_page_is_empty_because_of_what_is_hidden(call: Browser, key: str) -> None:
+def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
     reply = None
     for new, wanted in (("b", ["/open/a", "/open/b"]), ("c", ["/open/c"])):
         put_many(call.repository, [*(f"/{new}{number}" for number in range(30)), f"/open/{new}"])
@@ -110,7 +110,7 @@ async def test_an_event_has_no_hidden_sibling(there: Served, key: str) -> None:
         assert await next_paths(stream) == ["/open/z2"]
 
 
-async def test_ids_are_sealed_and_a_stream_goes_on_from_them(there: Served, key: str) -> None:
+async def test_event_ids_are_opaque_and_resumable(there: Served, key: str) -> None:
     async with there.listen("/system/events", key) as stream:
         mark = (await stream.event()).mark
     assert "-" not in mark
@@ -123,7 +123,7 @@ async def test_ids_are_sealed_and_a_stream_goes_on_from_them(there: Served, key:
             await stream.of("reset")
 
 
-async def test_what_is_about_no_path_is_for_root(there: Served) -> None:
+async def test_only_root_receives_events_without_a_path(there: Served) -> None:
     async with there.listen("/system/events", there.here.key(("**", "crudlify"))) as stream:
         await stream.event()
         await there.call("POST", "/versions/snapshots", json={"name": "one"})
@@ -131,7 +131,7 @@ async def test_what_is_about_no_path_is_for_root(there: Served) -> None:
         assert (await stream.event()).kind == "entries_created"
 
 
-async def test_a_stream_ends_as_soon_as_its_key_may_something_else(
+async def test_stream_ends_as_soon_as_its_key_is_revoked_expires_or_changes_rules(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "CHECK_S", 60.0)  # the feed must end the stream, not the timer
@@ -143,7 +143,7 @@ async def test_a_stream_ends_as_soon_as_its_key_may_something_else(
             await stream.rest()
 
 
-def test_a_file_is_in_no_conflict_with_a_folder_of_which_all_is_hidden() -> None:
+def test_conflict_event_is_omitted_for_a_folder_of_only_hidden_files() -> None:
     # Such a folder has no entry of its own, like the folders that AeorDB nodes create.
     inside = {"/a": ("/a/secret",), "/b": ("/b/secret", "/b/known")}
     news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EntryTold, ("/a", "/b", "/c"))), inside=inside)
