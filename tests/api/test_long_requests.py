@@ -8,7 +8,7 @@ from tests.api.asking import fill, later
 from tests.api.conftest import Browser
 
 
-def test_a_restore_preview_needs_a_turn(call: Browser) -> None:
+def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> None:
     fill(call, "/d/a")
     body = {"at": call.here.node.wall.now_ms() + 1000, "dry_run": True}
     later(call, 5)
@@ -17,7 +17,7 @@ def test_a_restore_preview_needs_a_turn(call: Browser) -> None:
     assert call.status("POST", "/versions/restore/d", json=body) == 200
 
 
-def test_only_the_copy_of_a_large_folder_waits_for_a_turn(call: Browser) -> None:
+def test_only_the_copy_of_a_large_folder_waits_for_a_concurrency_slot(call: Browser) -> None:
     fill(call, "/small/a", "/large/a", "/large/b", "/large/c")
     walks = call.here.node.limits.walks
     with (
