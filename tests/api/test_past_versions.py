@@ -56,7 +56,7 @@ WAYS: dict[str, tuple[Callable[[Browser], httpx.Response], list[int] | None]] = 
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_what_was_given_up_is_in_the_history_and_comes_back(call: Browser, way: str) -> None:
+def test_discarded_version_is_in_the_history_and_can_be_restored(call: Browser, way: str) -> None:
     conflict(call)
     act, sizes = WAYS[way]
     told = act(call).raise_for_status().json()
@@ -69,7 +69,7 @@ def test_what_was_given_up_is_in_the_history_and_comes_back(call: Browser, way: 
     assert way == "delete" or before in replaced
 
 
-def test_the_answer_names_the_command_that_takes_it_back(call: Browser) -> None:
+def test_response_includes_the_restore_command(call: Browser) -> None:
     conflict(call, "/with a blank")
     loser = show(call, "/with a blank")["versions"][1]["id"]
     [told] = settle(call, "/with a blank").json()["kept"]
@@ -77,7 +77,7 @@ def test_the_answer_names_the_command_that_takes_it_back(call: Browser) -> None:
     assert (told["version"], told["restore"]) == (loser, command)
 
 
-def test_editing_one_side_of_a_conflict_gives_nothing_up(call: Browser) -> None:
+def test_editing_one_side_of_a_conflict_discards_nothing(call: Browser) -> None:
     keep_no_versions(call.repository)
     conflict(call)
     for text in (b"once", b"twice"):
@@ -85,7 +85,7 @@ def test_editing_one_side_of_a_conflict_gives_nothing_up(call: Browser) -> None:
     assert (len(show(call)["versions"]), kept(call)) == (2, {})
 
 
-def test_it_comes_back_once_and_also_where_snapshots_are_switched_off(call: Browser) -> None:
+def test_restore_is_idempotent_and_works_with_snapshots_disabled(call: Browser) -> None:
     conflict(call)
     [told] = settle(call).json()["kept"]
     call.json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
@@ -93,7 +93,7 @@ def test_it_comes_back_once_and_also_where_snapshots_are_switched_off(call: Brow
     assert (call.read("/a"), sorted(kept(call))) == (b"loser", [b"loser", b"winner"])
 
 
-def test_whoever_may_decide_about_a_path_may_take_it_back_and_nobody_else(call: Browser) -> None:
+def test_restoring_a_discarded_version_needs_write_permission(call: Browser) -> None:
     conflict(call)
     [told] = settle(call).json()["kept"]
     for rule, status, text in (
@@ -105,7 +105,7 @@ def test_whoever_may_decide_about_a_path_may_take_it_back_and_nobody_else(call: 
         assert (reply.status_code, call.read("/a")) == (status, text), rule
 
 
-def test_a_version_that_an_older_node_settled_against_is_kept_by_who_hears_of_it(
+def test_receiver_keeps_versions_discarded_by_an_older_node(
     call: Browser,
 ) -> None:
     conflict(call)
@@ -118,7 +118,7 @@ def test_a_version_that_an_older_node_settled_against_is_kept_by_who_hears_of_it
     assert sorted(kept(call)) == [b"loser", b"winner"]
 
 
-def test_in_a_fork_nothing_is_said_to_be_kept_that_is_not(call: Browser) -> None:
+def test_write_in_a_fork_reports_no_kept_versions(call: Browser) -> None:
     call("POST", "/versions/forks", json={"name": "f"})
     for text in (b"one", b"two"):
         call("PUT", "/files/a?fork=f", content=text, headers={"X-AeorSync-Base": '""'})
