@@ -72,7 +72,7 @@ WAYS = pytest.mark.parametrize("way", ["snapshot", "root", "folder", "moment"])
 
 
 @WAYS
-def test_a_restore_leaves_it_as_it_is_and_says_so(call: Browser, way: str) -> None:
+def test_restore_skips_a_private_folder_and_reports_it(call: Browser, way: str) -> None:
     make(call)
     url, body = mark(call)[way]
     change(call)
@@ -96,7 +96,7 @@ def test_a_restore_leaves_it_as_it_is_and_says_so(call: Browser, way: str) -> No
         ("moment", "/elsewhere"),
     ],
 )
-def test_one_that_came_later_stays_with_the_folder_above(
+def test_restore_keeps_a_newer_private_folder_and_its_parent(
     call: Browser, way: str, was: str
 ) -> None:
     put(call, was, b"plain", "text/plain")
@@ -113,7 +113,7 @@ def test_one_that_came_later_stays_with_the_folder_above(
 
 
 @WAYS
-def test_one_that_is_wholly_gone_comes_back_whole(call: Browser, way: str) -> None:
+def test_fully_deleted_private_folder_is_restored_completely(call: Browser, way: str) -> None:
     make(call)
     url, body = mark(call)[way]
     before = state(call)
@@ -124,7 +124,7 @@ def test_one_that_is_wholly_gone_comes_back_whole(call: Browser, way: str) -> No
     assert state(call) == before
 
 
-def test_nothing_of_it_is_restored_alone_and_what_was_deleted_in_it_stays_so(
+def test_parts_of_a_private_folder_cannot_be_restored_separately(
     call: Browser,
 ) -> None:
     make(call)
@@ -145,7 +145,7 @@ def test_nothing_of_it_is_restored_alone_and_what_was_deleted_in_it_stays_so(
     assert state(call) == before
 
 
-def test_a_dry_run_tells_what_stays_and_inside_the_store_what_was(call: Browser) -> None:
+def test_dry_run_reports_skipped_private_folders_and_changes_in_a_store(call: Browser) -> None:
     make(call)
     url, body = mark(call)["moment"]
     change(call)
@@ -155,7 +155,7 @@ def test_a_dry_run_tells_what_stays_and_inside_the_store_what_was(call: Browser)
     assert (above["private"], inside["private"], inside["changed"]) == ([ROOT], [ROOT], 4)
 
 
-def test_a_deleted_one_comes_back_in_any_order(call: Browser) -> None:
+def test_deleted_marker_file_and_store_can_be_restored_in_any_order(call: Browser) -> None:
     make(call)
     before = state(call)
     for first, second in (ROOT, STORE), (STORE, ROOT):
@@ -166,7 +166,7 @@ def test_a_deleted_one_comes_back_in_any_order(call: Browser) -> None:
         assert state(call) == before
 
 
-def test_the_files_of_a_deleted_one_do_not_come_into_its_successor(call: Browser) -> None:
+def test_deleted_store_is_not_restored_into_a_new_private_folder(call: Browser) -> None:
     make(call)
     call("DELETE", "/files/home?recursive=true").raise_for_status()
     later(call, 3600)
@@ -176,7 +176,7 @@ def test_the_files_of_a_deleted_one_do_not_come_into_its_successor(call: Browser
     assert list(state(call)) == [f"{STORE}/{layout.KDF}"]
 
 
-def test_a_fork_brings_nothing_into_it(call: Browser) -> None:
+def test_promoting_a_fork_does_not_change_a_private_folder(call: Browser) -> None:
     make(call)
     before = state(call)
     post(call, "/versions/forks", name="trial")
@@ -193,7 +193,7 @@ def test_a_fork_brings_nothing_into_it(call: Browser) -> None:
 # WebDAV, public links, ZIP
 
 
-def test_webdav_reads_it_and_moves_the_folder_above_but_changes_nothing_in_it(
+def test_webdav_can_read_a_private_folder_and_move_its_parent_but_not_write(
     call: Browser, dav: Dav
 ) -> None:
     make(call)
@@ -226,7 +226,7 @@ def test_a_name_alone_makes_no_folder_private(dav: Dav) -> None:
     assert dav("PUT", "/notes", "plain").status_code == 201
 
 
-def test_nothing_is_handed_into_it(call: Browser, share: Make) -> None:
+def test_upload_link_cannot_write_into_a_private_folder(call: Browser, share: Make) -> None:
     post(call, "/files/mkdir", path=STORE)
     url = share(STORE, hand_in=True)["url"]  # no link can be created once the folder is private
     make(call)
@@ -241,7 +241,7 @@ def test_nothing_is_handed_into_it(call: Browser, share: Make) -> None:
     assert {path: one for path, one in state(call).items() if path not in new} == before
 
 
-def test_a_zip_has_the_sign_or_the_ciphertext(call: Browser) -> None:
+def test_zip_contains_the_marker_file_or_the_ciphertext(call: Browser) -> None:
     make(call)
     held = {}
     for path in ROOT, STORE:
@@ -255,7 +255,7 @@ def test_a_zip_has_the_sign_or_the_ciphertext(call: Browser) -> None:
 # Search
 
 
-def test_a_search_finds_the_sign_and_nothing_of_the_store_and_says_why(node: Searcher) -> None:
+def test_search_finds_the_marker_file_and_refuses_to_search_the_store(node: Searcher) -> None:
     make(node)
     assert node.paths("pepper") == ["/home/plain.txt"]
     assert node.paths("diary") == [ROOT]
