@@ -40,7 +40,7 @@ def test_every_change_of_a_file_is_refused_with_the_reason(call: Browser) -> Non
         assert (reply.json()["error"], files(call.repository)) == (WHY, before), url
 
 
-def test_keys_snapshots_and_changes_of_other_nodes_are_taken_but_no_restore(call: Browser) -> None:
+def test_keys_snapshots_and_replication_work_but_a_restore_is_refused(call: Browser) -> None:
     assert call.status("POST", "/auth/keys", json={"label": "new"}) == 201
     assert call.status("POST", "/versions/snapshots", json={"name": "s"}) == 201
     other = memory_repository(8)
