@@ -69,7 +69,7 @@ async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: Served) 
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 80 * 1024  # KiB
 
 
-async def test_a_connection_goes_on_after_a_refusal_and_after_head(there: Served) -> None:
+async def test_connection_is_reusable_after_an_error_and_after_head(there: Served) -> None:
     reader, writer = await connect(there)
     for path, expected in (("/files/a", 201), ("/files/x/../a", 400), ("/files/b", 201)):
         writer.write(head(there, f"PUT {path}", "Content-Length: 3") + b"abc")
@@ -98,7 +98,7 @@ async def test_a_damaged_file_breaks_the_connection_off(there: Served, tmp_path:
     writer.close()
 
 
-async def test_who_goes_silent_in_a_body_is_told_that_it_took_too_long(there: Served) -> None:
+async def test_stalled_request_body_gets_a_408_timeout(there: Served) -> None:
     for request in ("PUT /files/a", "POST /files/mkdir"):
         with patch.object(http1, "BODY_SECONDS", 0.05):
             reader, writer = await connect(there)
