@@ -53,7 +53,7 @@ def never(*_: object) -> None:
     pytest.fail("that is the work which is to be spared")
 
 
-def test_a_key_with_slow_rules_takes_turns_for_what_others_list_at_once(
+def test_listing_with_slow_rules_is_subject_to_the_concurrency_limit(
     call: Browser, turns: list[bytes]
 ) -> None:
     call.json("POST", "/blobs/commit", json={"files": FILES})
@@ -64,7 +64,7 @@ def test_a_key_with_slow_rules_takes_turns_for_what_others_list_at_once(
         assert (call.json("GET", url, token=slow), len(turns)) == (told, before + 1)
 
 
-def test_keys_that_are_made_from_a_key_share_its_turns(call: Browser, turns: list[bytes]) -> None:
+def test_derived_keys_share_the_concurrency_limit_of_their_parent(call: Browser, turns: list[bytes]) -> None:
     keys = [key_with(call, [READS]).json()["key"] for _ in range(2)]
     keys += [key_with(call, [], keys[-1]).json()["key"]]
     keys += [key_with(call, [READS], keys[-1]).json()["key"]]
@@ -73,7 +73,7 @@ def test_keys_that_are_made_from_a_key_share_its_turns(call: Browser, turns: lis
     assert turns[0] != turns[1] == turns[2] == turns[3]
 
 
-def test_slow_rules_cannot_be_piled_up_by_making_one_key_with_another(call: Browser) -> None:
+def test_slow_rules_cannot_be_accumulated_through_derived_keys(call: Browser) -> None:
     first = key_with(call, starred("b")).json()["key"]
     refused = key_with(call, starred("c"), first)
     assert refused.status_code == 400
@@ -81,7 +81,7 @@ def test_slow_rules_cannot_be_piled_up_by_making_one_key_with_another(call: Brow
     assert key_with(call, [{"/d/**": "-r--l---"}], first).status_code == 201
 
 
-def test_others_do_not_wait_with_their_writes_while_slow_rules_are_matched(
+def test_slow_rules_are_not_matched_on_the_writer_thread(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     key = key_with(call, [*starred("b")[:20], {"**": "crudl---"}]).json()["key"]
@@ -98,7 +98,7 @@ def test_others_do_not_wait_with_their_writes_while_slow_rules_are_matched(
     assert threads == {"aeorsync"}
 
 
-def test_a_body_that_says_it_is_too_long_is_not_read(common: Browser) -> None:
+def test_body_with_an_excessive_content_length_is_not_read(common: Browser) -> None:
     read = []
 
     async def body() -> AsyncIterator[bytes]:
@@ -110,7 +110,7 @@ def test_a_body_that_says_it_is_too_long_is_not_read(common: Browser) -> None:
     assert not read
 
 
-def test_a_commit_that_would_never_fit_into_memory_is_not_told_to_come_again(
+def test_commit_that_can_never_fit_into_memory_gets_413_not_429(
     common: Browser,
 ) -> None:
     assert caller_limits.MAX_PARSED < caller_limits.BYTES // 2, "one caller may hold that much"
@@ -118,7 +118,7 @@ def test_a_commit_that_would_never_fit_into_memory_is_not_told_to_come_again(
         assert common.status("POST", "/blobs/commit", json={"files": FILES * 10}) == 413
 
 
-def test_the_changes_of_a_commit_are_counted_before_they_are_looked_at(
+def test_commit_size_is_checked_before_its_changes_are_decoded(
     common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(commits, "_plan", never)
@@ -143,7 +143,7 @@ def test_a_fetch_that_would_search_too_much_is_refused_before_a_byte_is_read(
     assert (refused.status_code, "looked through" in refused.text) == (413, True)
 
 
-def test_large_fetches_and_patches_take_turns_and_small_ones_do_not(
+def test_only_large_fetches_and_patches_use_a_concurrency_slot(
     call: Browser, turns: list[bytes]
 ) -> None:
     patch = {"Content-Type": "application/merge-patch+json"}
@@ -155,7 +155,7 @@ def test_large_fetches_and_patches_take_turns_and_small_ones_do_not(
         assert len(turns) == taken
 
 
-def test_a_fetch_of_too_many_paths_is_refused_without_a_look_at_the_rest() -> None:
+def test_fetch_of_too_many_paths_is_rejected_without_reading_the_rest() -> None:
     def paths() -> Iterator[str]:
         yield from map(str, range(limits.MAX_FETCH_ITEMS + 1))
         pytest.fail("looked further")
@@ -166,7 +166,7 @@ def test_a_fetch_of_too_many_paths_is_refused_without_a_look_at_the_rest() -> No
 
 
 @pytest.mark.parametrize(("rule", "is_told"), [(READS, True), ({"/team/**": "crudl---"}, False)])
-def test_only_who_may_read_the_root_is_told_the_names_of_snapshots_and_forks(
+def test_snapshot_and_fork_names_need_read_permission_on_the_root(
     call: Browser, rule: dict[str, str], *, is_told: bool
 ) -> None:
     key = key_with(call, [rule]).json()["key"]
