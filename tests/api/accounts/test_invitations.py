@@ -83,7 +83,7 @@ def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: Browser) -> 
 
 
 @pytest.mark.parametrize(("flags", "may_write"), [("-r--l---", False), ("crudl---", True)])
-def test_a_machine_is_told_what_its_key_may_really_do(
+def test_invited_machine_learns_the_effective_permissions_of_its_key(
     call: Browser, flags: str, *, may_write: bool
 ) -> None:
     put(call.repository, "/notes/a", b"x")
@@ -107,7 +107,7 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
     assert [one["label"] for one in call.json("GET", "/auth/keys")] == ["laptop"]
 
 
-def test_three_wrong_codes_end_one_and_a_repeated_one_counts_once(call: Browser) -> None:
+def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     guests = (Guest(call, wrong(text)) for _ in range(TRIES))
     left = [guest.take().json()["tries_left"] for guest in guests for _ in range(2)]
@@ -117,7 +117,7 @@ def test_three_wrong_codes_end_one_and_a_repeated_one_counts_once(call: Browser)
     assert come(call, path="/notes")["label"] == "laptop", "the next one is as good as new"
 
 
-def test_a_code_ends_with_the_key_that_made_it_and_after_a_quarter_of_an_hour(
+def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
     call: Browser,
 ) -> None:
     key, record = call.here.make_key()
@@ -140,14 +140,14 @@ def test_machines_of_one_name_get_keys_of_different_names(call: Browser) -> None
     assert Guest(call, invite(call)["code"]).come(b'{"name": "\\u001b[2J "}')["label"] == "[2J"
 
 
-def test_the_name_of_a_machine_tells_of_no_key_that_its_inviter_may_not_see(call: Browser) -> None:
+def test_machine_label_reveals_no_key_hidden_from_the_inviter(call: Browser) -> None:
     come(call, path="/")
     ada = call.here.make_user(rules=(KeyRule("**", "crudl---"),))
     for key in (call.here.key(("**", "crudl---")), call.here.make_key(user_id=ada.user_id)[0]):
         assert [come(call, key, path="/")["label"] for _ in range(2)] == ["laptop", "laptop 2"]
 
 
-def test_a_limited_key_invites_to_no_more_than_it_may_and_no_other_user_or_node(
+def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
     call: Browser,
 ) -> None:
     put_many(call.repository, ["/open/a", "/secret/a"])
@@ -177,7 +177,7 @@ def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: Browser) -> No
     assert call.status("GET", "/auth/keys/admin", token=got["key"]) == 401
 
 
-def test_a_code_for_a_folder_is_not_used_up_by_a_node_and_one_for_a_node_signs_nobody_in(
+def test_folder_code_and_node_code_are_not_interchangeable(
     call: Browser,
 ) -> None:
     text = invite(call, path="/")["code"]
@@ -187,7 +187,7 @@ def test_a_code_for_a_folder_is_not_used_up_by_a_node_and_one_for_a_node_signs_n
     assert call.status("POST", "/console/session", json={"key": text}, token="") == 409
 
 
-def test_who_made_a_code_sees_who_came_and_nobody_else(call: Browser) -> None:
+def test_only_the_inviter_sees_who_accepted_an_invitation(call: Browser) -> None:
     key, other = (call.here.key(("**", "crudl---")) for _ in range(2))
     guest = Guest(call, invite(call, key, path="/")["code"])
     state = {"state": "open", "label": None, "key_id": None, "tries_left": TRIES}
@@ -209,7 +209,7 @@ def test_a_code_signs_a_browser_in_once(call: Browser, field: str) -> None:
             assert (reply.json()["label"], reply.json()["is_root"]) == ("iPhone", False)
 
 
-def test_the_other_machine_is_told_an_address_that_it_can_reach(call: Browser) -> None:
+def test_invitation_command_contains_a_reachable_address(call: Browser) -> None:
     given = invite(call, path="/my notes", address="files.example:7000")
     assert given["url"] == "http://files.example:7000"
     assert given["command"].endswith(f"accept files.example:7000 {given['code']} ~/'my notes'")
@@ -222,7 +222,7 @@ def test_exchanges_of_one_address_are_limited(few_tries: Browser) -> None:
     assert [Guest(few_tries, text).hello.status_code for _ in range(4)] == [200] * 3 + [429]
 
 
-def test_many_exchanges_of_one_code_end_its_oldest(call: Browser) -> None:
+def test_too_many_exchanges_for_one_code_evict_the_oldest(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
@@ -232,19 +232,19 @@ def test_many_exchanges_of_one_code_end_its_oldest(call: Browser) -> None:
     )
 
 
-def test_many_codes_of_one_key_end_its_oldest_and_none_of_others(call: Browser) -> None:
+def test_too_many_codes_of_one_key_evict_only_its_own_oldest(call: Browser) -> None:
     key, others = call.here.make_key()[0], invite(call, path="/")["code"]
     codes = [invite(call, key, path="/")["code"] for _ in range(MAX_OPEN + 1)]
     assert [text.partition("-")[0] for text in (others, codes[0], codes[-1])] == ["1", "2", "2"]
     assert Guest(call, others).come()["label"] == "laptop"
 
 
-def test_without_auth_nobody_needs_a_code(start: Start) -> None:
+def test_invitations_are_refused_if_authentication_is_off(start: Start) -> None:
     call = start(is_open=True)
     assert call.status("POST", "/invitations", json={}, headers={"Host": "localhost"}) == 409
 
 
-def test_a_code_has_not_ended_for_its_maker_while_the_key_is_being_made(
+def test_invitation_stays_open_while_its_key_is_being_created(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     guest = Guest(call, invite(call)["code"])
