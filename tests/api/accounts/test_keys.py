@@ -57,7 +57,7 @@ def token_of(call: Browser, key: dict[str, Any]) -> str:
     return call.json("POST", "/auth/token", json={"api_key": key["key"]})["token"]
 
 
-def test_a_key_is_made_and_works_and_its_secret_is_told_once(call: Browser) -> None:
+def test_new_key_works_and_its_secret_is_returned_only_once(call: Browser) -> None:
     made = make(call, label="laptop", rules=READ)
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
     assert (made["label"], made["user_id"]) == ("laptop", str(ROOT))
@@ -69,7 +69,7 @@ def test_a_key_is_made_and_works_and_its_secret_is_told_once(call: Browser) -> N
         assert (made["key"][-64:] in text, "hash" in text) == (False, False)
 
 
-def test_the_days_are_brought_into_range_and_null_is_as_not_given(common: Browser) -> None:
+def test_expiry_days_are_clamped_and_null_means_the_default(common: Browser) -> None:
     for days, lives in ((None, 730), (0, 1)):
         made = make(common, expires_in_days=days, label=None, rules=None, user_id=None)
         assert abs(made["expires_at"] - later(common, 0) - lives * DAY_MS) < 60_000
@@ -86,7 +86,7 @@ def test_the_days_are_brought_into_range_and_null_is_as_not_given(common: Browse
         ({"user_id": str(uuid4())}, 404),
     ],
 )
-def test_what_makes_no_sense_makes_no_key(
+def test_invalid_request_creates_no_key(
     common: Browser, body: dict[str, object], status: int
 ) -> None:
     with unchanged(common):
@@ -106,7 +106,7 @@ def test_the_list_is_a_bare_array_of_own_keys_those_revoked_too(call: Browser) -
     assert ids(call) == {other["key_id"]}
 
 
-def test_a_revoked_key_is_out_at_once_and_those_made_with_it_only_if_asked(call: Browser) -> None:
+def test_revocation_is_immediate_and_covers_derived_keys_only_on_request(call: Browser) -> None:
     maker = make(call, rules=READ)
     child, login = make(call, maker["key"]), token_of(call, maker)
     grandchild = make(call, child["key"])
@@ -121,7 +121,7 @@ def test_a_revoked_key_is_out_at_once_and_those_made_with_it_only_if_asked(call:
     assert not any(is_in(call, one["key"]) for one in (child, grandchild, last))
 
 
-def test_a_key_that_is_made_while_its_maker_is_revoked_with_all_it_made_ends_too(
+def test_key_derived_during_a_recursive_revocation_is_revoked_too(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stolen = UUID(make(call)["key_id"])
@@ -137,7 +137,7 @@ def test_a_key_that_is_made_while_its_maker_is_revoked_with_all_it_made_ends_too
     assert (is_in(call, text), reply["others"]) == (False, 1)
 
 
-def test_somebody_elses_key_is_as_one_that_is_not_there(call: Browser) -> None:
+def test_key_of_another_user_is_reported_as_not_found(call: Browser) -> None:
     mine, other = (make(call, user_id=user(call, rules=READ)) for _ in range(2))
     missing = call("DELETE", f"/auth/keys/{uuid4()}", token=mine["key"])
     for method, body in CHANGES:
@@ -149,7 +149,7 @@ def test_somebody_elses_key_is_as_one_that_is_not_there(call: Browser) -> None:
     assert is_in(call, other["key"])
 
 
-def test_who_owns_a_key_may_rename_it_and_no_more(call: Browser) -> None:
+def test_owner_may_rename_a_key_but_not_change_rules_or_expiry(call: Browser) -> None:
     mine = make(call, user_id=user(call, rules=READ))
     url = f"/auth/keys/{mine['key_id']}"
     for label in ("new", None):
@@ -159,7 +159,7 @@ def test_who_owns_a_key_may_rename_it_and_no_more(call: Browser) -> None:
         assert call.status("PATCH", url, json=body, token=mine["key"]) == status, body
 
 
-def test_only_root_makes_keys_for_others_and_users_see_for_whom_they_may(call: Browser) -> None:
+def test_only_root_creates_keys_for_other_users_and_lists_all_users(call: Browser) -> None:
     ada, bob = user(call, username="ada", rules=READ), user(call, username="bob")
     mine = make(call, user_id=ada)["key"]
     for whom in (bob, str(ROOT)):
@@ -172,7 +172,7 @@ def test_only_root_makes_keys_for_others_and_users_see_for_whom_they_may(call: B
 
 
 # Derived keys
-def test_a_key_made_with_a_limited_one_is_limited_as_well_and_ends_with_it(call: Browser) -> None:
+def test_derived_key_inherits_the_restrictions_and_expiry_of_its_parent(call: Browser) -> None:
     maker = make(call, rules=READ, expires_in_days=10)
     child = make(call, maker["key"], rules=ALL, expires_in_days=3650)
     assert child["expires_at"] <= maker["expires_at"]
@@ -180,7 +180,7 @@ def test_a_key_made_with_a_limited_one_is_limited_as_well_and_ends_with_it(call:
         assert may(call, key) == {"read"}
 
 
-def test_a_key_that_leans_on_the_rules_of_its_user_falls_with_them(call: Browser) -> None:
+def test_derived_key_loses_access_when_the_rules_of_its_user_are_removed(call: Browser) -> None:
     ada = user(call, rules=READ)
     child = make(call, make(call, user_id=ada)["key"], rules=ALL)
     assert may(call, child) == {"read"}
@@ -188,7 +188,7 @@ def test_a_key_that_leans_on_the_rules_of_its_user_falls_with_them(call: Browser
     assert may(call, child) == set()
 
 
-def test_a_limited_key_sees_itself_and_what_was_made_with_it_and_no_rule_above(
+def test_restricted_key_sees_only_itself_and_its_derived_keys(
     call: Browser,
 ) -> None:
     whole = make(call, user_id=user(call, rules=READ))
@@ -203,7 +203,7 @@ def test_a_limited_key_sees_itself_and_what_was_made_with_it_and_no_rule_above(
         assert call.status("DELETE", f"/auth/keys/{key['key_id']}", token=guest["key"]) == status
 
 
-def test_neither_a_user_nor_a_limited_key_of_root_makes_keys_without_end(
+def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
@@ -218,7 +218,7 @@ def test_neither_a_user_nor_a_limited_key_of_root_makes_keys_without_end(
     assert make(call, rules=READ)
 
 
-def test_rules_that_are_too_long_altogether_make_no_key(
+def test_key_is_rejected_if_its_combined_rules_are_too_long(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert accounts.MAX_NEW <= MAX_RECORD // 4, "room is left for what changes and joins add"
@@ -256,7 +256,7 @@ def test_root_lists_changes_and_revokes_all_keys(call: Browser) -> None:
     assert not is_in(call, key["key"])
 
 
-def test_a_key_of_an_identity_file_is_listed_and_left_alone(call: Browser) -> None:
+def test_identity_file_key_is_listed_but_cannot_be_changed(call: Browser) -> None:
     text, record = call.here.make_key()
     object.__setattr__(call.here.node, "accounts", accounts.Accounts(call.repository, (record,)))
     assert str(record.key_id) in ids(call)
