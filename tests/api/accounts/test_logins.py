@@ -43,7 +43,7 @@ def wrong(key: str) -> str:
     return key[:-64] + "0" * 64
 
 
-def test_a_key_becomes_a_token_and_a_refresh_token_another_and_the_next_one(call: Browser) -> None:
+def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: Browser) -> None:
     text, record = call.here.make_key()
     first = chain(call, text)
     plain = [log_in(call, text), log_in(call, text, include_refresh=False)]
@@ -71,7 +71,7 @@ def test_a_token_has_no_more_time_or_rights_than_its_key(call: Browser) -> None:
     assert (call.read("/docs/a", token=token), call.read("/b", token=token)) == (b"x", None)
 
 
-def test_bad_keys_are_refused_alike_and_only_its_holder_is_told_why(
+def test_bad_keys_get_one_error_and_only_the_holder_learns_the_reason(
     call: Browser, key: str
 ) -> None:
     bad = ["", key + " ", wrong(key), f"aeor_k_{0:016}_{0:064}"]
@@ -88,7 +88,7 @@ def test_bad_keys_are_refused_alike_and_only_its_holder_is_told_why(
 @pytest.mark.parametrize(
     ("url", "field"), [("/auth/token", "api_key"), ("/auth/refresh", "refresh_token")]
 )
-def test_nobody_in_particular_may_send_more_than_it_takes(
+def test_oversized_or_malformed_login_body_is_rejected(
     common: Browser, url: str, field: str
 ) -> None:
     bodies = [{field: "x" * 3_000}, {field: "x" * 5_000}, {field: 1}, {}]
@@ -97,7 +97,7 @@ def test_nobody_in_particular_may_send_more_than_it_takes(
 
 
 # Guessing
-def test_guessing_is_slowed_down_for_each_key_alone_and_never_for_its_holder(
+def test_failed_logins_are_rate_limited_per_key_without_blocking_its_holder(
     call: Browser, key: str
 ) -> None:
     assert [log_in(call, wrong(key)).status_code for _ in range(30)] == [401] * 30
@@ -111,7 +111,7 @@ def test_guessing_is_slowed_down_for_each_key_alone_and_never_for_its_holder(
     assert log_in(call, wrong(key)).status_code == 401
 
 
-def test_a_key_logs_in_so_often_and_not_more_often(few_tries: Browser) -> None:
+def test_successful_logins_are_rate_limited_per_key(few_tries: Browser) -> None:
     text, other = (few_tries.here.make_key()[0] for _ in range(2))
     assert [log_in(few_tries, text).status_code for _ in range(4)] == [200] * 3 + [429]
     assert log_in(few_tries, other).status_code == 200
@@ -124,7 +124,7 @@ def test_one_program_with_a_bad_key_locks_nobody_else_out(few_tries: Browser) ->
         assert log_in(few_tries, f"aeor_k_{1:016}_{0:064}").status_code == 401
 
 
-def test_guessing_is_slowed_down_for_each_address_whatever_the_key(few_tries: Browser) -> None:
+def test_failed_logins_are_rate_limited_per_address(few_tries: Browser) -> None:
     def guess() -> int:
         return log_in(few_tries, f"aeor_k_{uuid4().hex[:16]}_{0:064}").status_code
 
@@ -135,7 +135,7 @@ def test_guessing_is_slowed_down_for_each_address_whatever_the_key(few_tries: Br
     assert limits.MAX_ADDRESS_LOGINS == 300
 
 
-def test_guessing_refresh_tokens_is_slowed_down_too(few_tries: Browser) -> None:
+def test_failed_refreshes_are_rate_limited(few_tries: Browser) -> None:
     token = chain(few_tries, few_tries.here.make_key()[0])
     codes = [use(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
     assert codes == [401] * 3 + [429]
@@ -144,7 +144,7 @@ def test_guessing_refresh_tokens_is_slowed_down_too(few_tries: Browser) -> None:
 
 
 # Chains
-def test_a_token_that_was_used_before_ends_its_whole_chain(call: Browser, key: str) -> None:
+def test_reused_refresh_token_revokes_its_whole_chain(call: Browser, key: str) -> None:
     first, other = (log_in(call, key, include_refresh=True).json() for _ in range(2))
     second = use(call, first["refresh_token"]).json()
     third = use(call, second["refresh_token"]).json()
@@ -160,7 +160,7 @@ def test_a_token_that_was_used_before_ends_its_whole_chain(call: Browser, key: s
         used(call, token)
 
 
-def test_a_lost_answer_may_be_asked_for_again_for_a_minute_then_it_ends_the_chain(
+def test_refresh_may_be_retried_for_a_minute_and_later_revokes_the_chain(
     call: Browser, key: str
 ) -> None:
     shared = chain(call, key)
@@ -175,7 +175,7 @@ def test_a_lost_answer_may_be_asked_for_again_for_a_minute_then_it_ends_the_chai
     assert [use(call, token).status_code for token in (before, shared)] == [401, 401]
 
 
-def test_a_chain_ends_with_its_key_or_after_30_days_without_use(call: Browser, key: str) -> None:
+def test_chain_expires_with_its_key_or_after_30_days_without_use(call: Browser, key: str) -> None:
     text, record = call.here.make_key()
     revoked, token = chain(call, text), chain(call, key)
     call("DELETE", f"/auth/keys/{record.key_id}")
@@ -190,7 +190,7 @@ def test_a_chain_ends_with_its_key_or_after_30_days_without_use(call: Browser, k
     assert use(call, token).status_code == 401
 
 
-def test_all_refusals_are_alike(call: Browser) -> None:
+def test_all_invalid_refresh_tokens_get_the_same_error(call: Browser) -> None:
     text, record = call.here.make_key()
     first = chain(call, text)
     used(call, used(call, first))
@@ -203,7 +203,7 @@ def test_all_refusals_are_alike(call: Browser) -> None:
     assert len({reply.text for reply in refused}) == 1
 
 
-def test_a_key_has_no_endless_number_of_chains_but_a_revoked_one_is_not_forgotten(
+def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(refresh_tokens, "MAX_CHAINS", 3)
@@ -225,7 +225,7 @@ def test_a_key_has_no_endless_number_of_chains_but_a_revoked_one_is_not_forgotte
     assert statuses(call, told["token"]) == {401}
 
 
-def test_a_cleanup_forgets_what_is_over_and_tells_it(call: Browser, key: str) -> None:
+def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(call: Browser, key: str) -> None:
     def cleaned() -> tuple[int, int]:
         told = call.json("POST", "/system/tasks/cleanup")
         return told["tokens_cleaned"], told["keys_cleaned"]
