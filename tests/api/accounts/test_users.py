@@ -26,7 +26,7 @@ def status(call: Browser, key: str) -> int:
     return call("GET", "/files/", token=key).status_code
 
 
-def test_a_user_is_made_shown_and_listed_and_is_no_file(call: Browser) -> None:
+def test_user_is_created_and_listed_but_not_readable_as_a_file(call: Browser) -> None:
     made = add(call, email="ada@example.org", tags=["math"], rules=READ)
     assert (made["username"], made["email"], made["tags"]) == ("ada", "ada@example.org", ["math"])
     assert made["rules"] == [{"glob": "/docs/**", "permitted": "-r--l---"}]
@@ -36,7 +36,7 @@ def test_a_user_is_made_shown_and_listed_and_is_no_file(call: Browser) -> None:
     assert call.read(f"/.aeordb-system/users/{made['user_id']}.json") is None
 
 
-def test_a_name_is_given_once(call: Browser) -> None:
+def test_usernames_are_unique_ignoring_case(call: Browser) -> None:
     add(call, email=None, tags=None, rules=None)
     for name in ("ada", "ADA"):
         reply = call("POST", "/system/users", json={"username": name})
@@ -47,13 +47,13 @@ def test_a_name_is_given_once(call: Browser) -> None:
     assert call.json("PATCH", url, json={"username": "BOB"})["username"] == "BOB"
 
 
-def test_what_makes_no_sense_makes_no_user(still: Browser) -> None:
+def test_invalid_request_creates_no_user(still: Browser) -> None:
     assert still.status("POST", "/system/users", json={}) == 422
     for bad in ({"username": "root"}, {"email": "x"}, {"tags": [""]}, {"rules": [{"/a": "x"}]}):
         assert still.status("POST", "/system/users", json={"username": "x", **bad}) == 400, bad
 
 
-def test_a_user_who_is_not_there(common: Browser) -> None:
+def test_unknown_user_is_not_found(common: Browser) -> None:
     for method, body in (("GET", {}), ("PATCH", {"is_active": True}), ("DELETE", {})):
         for user_id in (uuid4(), ROOT):
             reply = common(method, f"/system/users/{user_id}", json=body)
@@ -70,7 +70,7 @@ def test_the_rules_of_a_user_bind_all_their_keys(call: Browser) -> None:
     assert (call.read("/docs/a", token=key), call.read("/b", token=key)) == (None, b"x")
 
 
-def test_a_user_who_is_deactivated_is_out_with_the_next_request(call: Browser) -> None:
+def test_deactivated_user_is_rejected_on_the_next_request(call: Browser) -> None:
     def statuses() -> set[int]:
         body = {"refresh_token": login["refresh_token"]}
         renewed = call.status("POST", "/auth/refresh", json=body)
@@ -88,7 +88,7 @@ def test_a_user_who_is_deactivated_is_out_with_the_next_request(call: Browser) -
     assert statuses() == {200}
 
 
-def test_a_user_who_is_deleted_is_out_and_their_keys_are_revoked(call: Browser) -> None:
+def test_deleting_a_user_revokes_their_keys(call: Browser) -> None:
     ada, bob = add(call, rules=READ), add(call, "bob", rules=READ)
     key, other, url = key_of(call, ada), key_of(call, bob), f"/system/users/{ada['user_id']}"
     assert call.json("DELETE", url) == {"deleted": True, "user_id": ada["user_id"]}
@@ -99,7 +99,7 @@ def test_a_user_who_is_deleted_is_out_and_their_keys_are_revoked(call: Browser) 
     assert status(call, key) == 401
 
 
-def test_a_name_that_two_nodes_gave_at_once_is_shown_as_such(call: Browser) -> None:
+def test_username_created_concurrently_on_two_nodes_is_marked_duplicate(call: Browser) -> None:
     def duplicates() -> list[str]:
         users = call.json("GET", "/system/users")["items"]
         return [one["user_id"] for one in users if one["is_duplicate"]]
