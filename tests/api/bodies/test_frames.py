@@ -23,7 +23,7 @@ def chunk_frames(call: Browser, encoding: str, *names: bytes) -> tuple[list[Fram
     return frames_of(reply), reply.headers.get("content-encoding")
 
 
-def test_chunks_go_out_as_they_are_stored_or_plain(call: Browser) -> None:
+def test_chunks_are_sent_compressed_or_raw_according_to_accept_encoding(call: Browser) -> None:
     put(call.repository, "/a", BODY)
     for encoding, codec in {"*": Codec.ZSTD, "": Codec.RAW, "gzip": Codec.RAW}.items():
         frames, how = chunk_frames(call, encoding, NAME, b"\1" * 32)
@@ -34,7 +34,7 @@ def test_chunks_go_out_as_they_are_stored_or_plain(call: Browser) -> None:
         assert [one.payload for one in frames if one.kind == Kind.MISSING] == [b"\1" * 32]
 
 
-def test_many_plain_chunks_come_whole_through_gzip(call: Browser) -> None:
+def test_many_raw_chunks_arrive_intact_through_gzip(call: Browser) -> None:
     texts = [b"%d " % number * 2000 for number in range(300)]
     for text in texts:
         call.repository.store_small(text)
@@ -43,7 +43,7 @@ def test_many_plain_chunks_come_whole_through_gzip(call: Browser) -> None:
     assert [chunk.stored for chunk in chunks] == texts
 
 
-def test_who_asks_for_gzip_gets_entries_so_and_json_as_it_is(call: Browser) -> None:
+def test_gzip_applies_to_frames_but_not_to_json(call: Browser) -> None:
     put(call.repository, "/a", BODY)
     gzip = {"Accept-Encoding": "gzip"}
     reply = call("POST", "/sync/diff", json={}, headers={"Accept": FRAMES_TYPE, **gzip})
@@ -54,12 +54,12 @@ def test_who_asks_for_gzip_gets_entries_so_and_json_as_it_is(call: Browser) -> N
 
 
 @pytest.mark.parametrize("excludes", [["["], ["/a"] * 101, "/a", [5]])
-def test_excludes_that_make_no_sense_are_refused(common: Browser, excludes: object) -> None:
+def test_invalid_excludes_are_rejected(common: Browser, excludes: object) -> None:
     asked = {"json": {"excludes": excludes}, "headers": {"Accept": FRAMES_TYPE}}
     assert common.status("POST", "/sync/diff", **asked) in {400, 422}
 
 
-def test_what_is_excluded_is_not_told_in_frames_and_peers_hear_of_the_system(
+def test_excluded_paths_are_omitted_from_frames(
     call: Browser,
 ) -> None:
     repository = call.repository
