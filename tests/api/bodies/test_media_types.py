@@ -33,11 +33,11 @@ STRING = b"text/plain;charset=UTF-8"
         ("source.html", b"text/plain", "text/plain"),
     ],
 )
-def test_a_name_tells_what_the_client_does_not(name: str, stated: bytes | None, kept: str) -> None:
+def test_missing_or_generic_media_type_is_guessed_from_the_file_name(name: str, stated: bytes | None, kept: str) -> None:
     assert content_type(stated, name, b"\0") == kept
 
 
-def test_without_either_the_beginning_tells_text_from_other_bytes() -> None:
+def test_first_bytes_distinguish_text_from_binary_without_type_or_extension() -> None:
     full = b"a" * HEAD_SIZE
     cut = [full[at:] + "😀".encode() for at in (1, 2, 3)]
     for data in (b"", "plain é".encode(), full + b"\0", *cut):
@@ -50,7 +50,7 @@ def test_without_either_the_beginning_tells_text_from_other_bytes() -> None:
 @example("text/x\r\nSet-Cookie: a")
 @example("text/x\n")
 @given(st.text(max_size=300))
-def test_every_type_that_is_kept_can_be_sent_and_no_other_splits_a_header(text: str) -> None:
+def test_stored_media_type_is_a_valid_header_and_none_splits_a_header(text: str) -> None:
     assert not set(printable(text)) & set(b"\r\n")
     with suppress(BadRequestError):
         kept = content_type(text.encode(), "a", b"")
