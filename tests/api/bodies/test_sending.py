@@ -71,7 +71,7 @@ def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
     return chunks, [frame.payload for frame in frames if frame.kind is Kind.MISSING]
 
 
-def test_a_reader_gets_the_right_bytes(call: Browser, helper: Helper) -> None:
+def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(call: Browser, helper: Helper) -> None:
     reply = call("GET", "/files/a")
     assert (reply.status_code, reply.content) == (200, b"precious")
     assert helper.asked == [{NAME}]
@@ -79,7 +79,7 @@ def test_a_reader_gets_the_right_bytes(call: Browser, helper: Helper) -> None:
     assert len(helper.asked) == 1
 
 
-def test_without_help_it_is_an_error_that_says_what_was_tried(
+def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(
     call: Browser, helper: Helper
 ) -> None:
     helper.holds = False
@@ -91,7 +91,7 @@ def test_without_help_it_is_an_error_that_says_what_was_tried(
     assert call.read("/a") == b"precious"
 
 
-def test_help_that_does_not_help_is_not_asked_for_again_and_again(
+def test_ineffective_repair_is_not_retried_within_a_request(
     call: Browser, helper: Helper
 ) -> None:
     helper.repository = None
@@ -99,14 +99,14 @@ def test_help_that_does_not_help_is_not_asked_for_again_and_again(
     assert helper.asked == [{NAME}]
 
 
-def test_a_peer_that_wants_it_checked_gets_a_sound_one(call: Browser, helper: Helper) -> None:
+def test_checked_request_returns_a_repaired_chunk(call: Browser, helper: Helper) -> None:
     assert ask(call)[0] == [b"precioux"]
     assert ask(call, "checked") == ([b"precious"], [])
     assert helper.asked == [{NAME}]
     assert ask(call) == ([b"precious"], [])
 
 
-def test_a_peer_that_wants_what_is_held_starts_no_search(call: Browser, helper: Helper) -> None:
+def test_held_only_request_starts_no_search_on_peers(call: Browser, helper: Helper) -> None:
     assert ask(call, "held") == ([], [NAME])
     assert helper.asked == []
     # The chunk is now known to be lost, so an ordinary request starts a search.
@@ -125,7 +125,7 @@ def test_a_fetch_waits_for_the_peer_too(call: Browser, helper: Helper) -> None:
     assert helper.asked == [{NAME}]
 
 
-def test_changes_are_told_though_the_chunk_list_of_a_file_is_damaged_here(
+def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
     call: Browser, helper: Helper, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     repository = call.repository
@@ -165,7 +165,7 @@ def send(call: Browser, read: sending.Read, sent: list[Message], *, leaves: bool
     call.run(response({"type": "http"}, receive, take))
 
 
-def test_damage_found_while_sending_breaks_the_answer_off(common: Browser) -> None:
+def test_damage_found_while_sending_aborts_the_response(common: Browser) -> None:
     def read(start: int) -> Iterator[bytes]:
         yield from (b"x" * 10 for _ in range(start, 20, 10))
         raise LostChunkError("a chunk is damaged", [b"x"])
@@ -177,13 +177,13 @@ def test_damage_found_while_sending_breaks_the_answer_off(common: Browser) -> No
     assert all(message["more_body"] for message in sent[1:])
 
 
-def test_nothing_more_is_read_for_a_client_that_has_gone(common: Browser) -> None:
+def test_reading_stops_when_the_client_disconnects(common: Browser) -> None:
     pieces = (b"x" * 10 for _ in range(100))
     send(common, lambda _: (piece for piece in pieces), [], leaves=True)
     assert len([*pieces]) > 95
 
 
-def test_what_follows_a_chunk_that_was_lost_comes_in_its_place_once_it_is_back() -> None:
+def test_sending_resumes_at_the_right_offset_after_a_chunk_is_repaired() -> None:
     data, lost = bytes(range(100)), {74}
 
     def read(start: int) -> Iterator[bytes]:
