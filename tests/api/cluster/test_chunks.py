@@ -40,7 +40,7 @@ def store(call: Browser, *texts: bytes) -> list[bytes]:
     return [chunk_id(text) for text in texts]
 
 
-def test_json_has_chunks_in_the_order_and_spelling_asked_and_leaves_out_others(
+def test_json_keeps_the_requested_order_and_case_and_omits_unknown_chunks(
     common: Browser,
 ) -> None:
     one, two = store(common, b"one", b"two" * 1000)
@@ -60,7 +60,7 @@ def test_frames_carry_chunks_as_stored_and_name_the_missing(common: Browser) -> 
         assert in_frames(common, strangers)[1] == strangers
 
 
-def test_either_body_may_be_answered_in_either_form(common: Browser) -> None:
+def test_request_and_response_formats_are_independent(common: Browser) -> None:
     [one] = store(common, b"one")
     asked = {"json": {"hashes": [one.hex()]}, "headers": {"Accept": FRAMES_TYPE}}
     assert in_frames(common, [], content=None, **asked)[0] == [(one, b"one")]
@@ -88,7 +88,7 @@ def test_more_hashes_than_aeordb_takes_are_accepted_and_read_a_batch_at_a_time(
 
 
 @pytest.mark.parametrize("fitting", [0, 1, 2])
-def test_what_does_not_fit_into_one_answer_is_refused_before_it_begins(
+def test_oversized_json_response_is_refused_before_it_begins(
     common: Browser, fitting: int
 ) -> None:
     ids = store(common, b"a" * 300, b"b" * 300, b"c" * 300)
@@ -101,7 +101,7 @@ def test_what_does_not_fit_into_one_answer_is_refused_before_it_begins(
         assert len(in_frames(common, ids)[0]) == 3
 
 
-def test_a_damaged_chunk_is_never_sent_as_a_sound_one(call: Browser) -> None:
+def test_damaged_chunk_is_omitted_from_a_json_response(call: Browser) -> None:
     one, two = store(call, b"one", b"two")
     found = [StoredChunk(one, 0, 3, b"bad"), *call.repository.stored_chunks([two])]
     with patch.object(call.repository, "stored_chunks", return_value=found):
@@ -131,7 +131,7 @@ def test_a_failure_is_told_whether_the_answer_has_begun_or_not(call: Browser) ->
     ],
     ids=lambda one: repr(one)[:20],
 )
-def test_a_request_without_sense_is_refused(
+def test_malformed_request_is_rejected(
     common: Browser, body: bytes, kind: str, status: int
 ) -> None:
     with patch("aeorsync.wire.limits.MAX_CHUNKS_BODY", 600):
@@ -139,7 +139,7 @@ def test_a_request_without_sense_is_refused(
     assert (reply.status_code, set(reply.json())) == (status, {"error", "code"})
 
 
-def test_who_is_no_peer_asks_within_the_memory_there_is_for_bodies(call: Browser) -> None:
+def test_memory_budget_applies_to_clients_but_not_to_peers(call: Browser) -> None:
     budget = call.here.node.limits.budget
     left, budget.left = budget.left, 100
     asked = {"json": {"hashes": ["a" * 64] * 10}}
@@ -171,7 +171,7 @@ def test_chunks_of_the_system_are_for_peers_only(call: Browser, *, is_deleted: b
     assert len(in_json(call, hashes, token=call.here.mint(scope=SYNC))) == len(hashes)
 
 
-def test_a_file_whose_nodes_are_away_is_not_there_now_but_not_damaged(call: Browser) -> None:
+def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> None:
     repository = call.repository
     repository.placement = Keeps()
     assert call("PUT", "/files/away/film", content=b"film" * 5000).is_success
@@ -208,7 +208,7 @@ def ask(
     return [readers[frame.kind](frame.payload) for frame in frames if frame.kind in readers]
 
 
-def test_who_names_a_base_of_use_gets_the_difference_unless_he_wants_chunks_whole(
+def test_useful_base_yields_a_delta_unless_whole_chunks_are_requested(
     held: Browser,
 ) -> None:
     for token in (None, held.here.mint(scope=SYNC)):
@@ -222,7 +222,7 @@ def test_who_names_a_base_of_use_gets_the_difference_unless_he_wants_chunks_whol
         assert [type(one) for one in ask(held, NEW, OLD, **headers)] == [Chunk], headers
 
 
-def test_a_base_that_may_not_be_read_is_as_good_as_none(held: Browser) -> None:
+def test_unreadable_base_is_ignored(held: Browser) -> None:
     half = OLD[::-1][:9000] + b"edited" + OLD[::-1][9000:]
     put(held.repository, "/open/half", half)
     token = held.here.key(("/open/**", "-r--l---"))
