@@ -89,12 +89,12 @@ def test_all_chunks_come_in_the_order_asked(repository: Repository, pause: float
     assert fetched(Giver(repository), pause) == PLAIN
 
 
-def test_they_come_as_well_where_no_thread_can_write_to_the_socket(repository: Repository) -> None:
+def test_chunks_are_sent_even_if_no_thread_can_write_to_the_socket(repository: Repository) -> None:
     with patch.object(Sender, "_may_lend", return_value=False):
         assert fetched(Giver(repository)) == PLAIN
 
 
-def test_what_cannot_be_sent_from_where_it_lay_is_read_where_it_is(repository: Repository) -> None:
+def test_failed_sendfile_falls_back_to_reading_the_chunk(repository: Repository) -> None:
     send, calls = os.sendfile, 0
 
     def faulty(out: int, file: int, at: int, size: int) -> int:
@@ -112,7 +112,7 @@ def test_what_cannot_be_sent_from_where_it_lay_is_read_where_it_is(repository: R
 
 
 @pytest.mark.parametrize("is_known", [True, False])
-def test_a_chunk_that_is_lost_meanwhile_comes_from_a_peer_or_the_answer_breaks_off(
+def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
     repository: Repository, *, is_known: bool
 ) -> None:
     giver = Giver(repository, [PLAIN[50]] if is_known else ())
@@ -132,6 +132,6 @@ def test_a_chunk_that_is_lost_meanwhile_comes_from_a_peer_or_the_answer_breaks_o
     assert (NAMES[50] in repository.missing(NAMES)) is not is_known
 
 
-def test_chunks_that_lie_in_no_file_are_left_to_others(repository: Repository) -> None:
+def test_direct_sending_is_declined_if_a_chunk_is_in_no_pack_file(repository: Repository) -> None:
     node: Any = Giver(repository)
     assert chunks.stored_chunks_response(node, [*NAMES, b"x" * 32]) is None
