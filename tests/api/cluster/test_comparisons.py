@@ -26,7 +26,7 @@ def ask(call: Browser, *ids: str) -> dict[str, Any]:
     return call.json("POST", "/sync/nodes", json={"ids": ids, "include_system": True})
 
 
-def test_the_roots_are_told_nodes_come_by_id_and_what_is_not_here_is_named(call: Browser) -> None:
+def test_response_has_the_roots_the_requested_nodes_and_the_missing_ids(call: Browser) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     head = call.repository.head
@@ -65,7 +65,7 @@ def test_bad_requests_are_refused(common: Browser) -> None:
     assert common.status("POST", "/sync/nodes", content=b"x" * 33, headers=IDS) == 400
 
 
-def test_a_tree_that_was_told_stays_readable_through_later_writes(call: Browser) -> None:
+def test_reported_tree_stays_readable_after_later_writes(call: Browser) -> None:
     put_many(call.repository, [f"/f{at}" for at in range(200)])
     told = ask(call)["root_hash"]
     for at in range(3):
@@ -76,7 +76,7 @@ def test_a_tree_that_was_told_stays_readable_through_later_writes(call: Browser)
     assert ask(call, *below)["missing"] == []
 
 
-def test_only_so_many_trees_are_kept_and_not_for_ever(
+def test_pinned_trees_are_limited_in_number_and_expire(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def missing() -> set[bytes]:
