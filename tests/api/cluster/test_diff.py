@@ -73,7 +73,7 @@ def test_an_empty_request_lists_everything_in_the_shape_of_aeordb(call: Browser)
     assert [call.status("PUT", "/files/b/a.txt", **write) for _ in range(2)] == [201, 412]
 
 
-def test_from_a_known_root_only_what_changed_is_told(call: Browser) -> None:
+def test_diff_from_a_known_root_lists_only_changes(call: Browser) -> None:
     put_many(call.repository, ["/kept", "/changed", "/gone", "/turned"])
     call("POST", "/files/mkdir", json={"path": "/old"})
     call("PUT", "/links/l", json={"target": "kept"})
@@ -103,7 +103,7 @@ def test_from_a_known_root_only_what_changed_is_told(call: Browser) -> None:
     assert diff(call, since_root_hash=root.upper()) == reply
 
 
-def test_a_long_file_is_told_with_all_its_chunks_in_order_or_as_raw_ids(call: Browser) -> None:
+def test_large_file_lists_all_chunks_in_order_as_hashes_or_raw_ids(call: Browser) -> None:
     parts = [b"%04d" % number * 1000 for number in range(40)]
     commit_framed(call, [file("/big", *parts), file("/small", parts[0])], parts)
     plain, packed = (diff(call, packed=one)["changes"]["files_added"] for one in (False, True))
@@ -128,13 +128,13 @@ def test_a_long_file_is_told_with_all_its_chunks_in_order_or_as_raw_ids(call: Br
         ({"paths": "/a"}, 422),
     ],
 )
-def test_a_request_without_sense_is_refused(common: Browser, body: object, status: int) -> None:
+def test_malformed_request_is_rejected(common: Browser, body: object, status: int) -> None:
     reply = common("POST", "/sync/diff", json=body)
     assert (reply.status_code, set(reply.json())) == (status, {"error", "code"})
 
 
 @pytest.mark.parametrize("node_id", ["x", "-1", "1" * 40, "٣"])
-def test_a_node_id_that_is_none_is_refused(common: Browser, node_id: str) -> None:
+def test_invalid_node_id_is_rejected(common: Browser, node_id: str) -> None:
     peer = common.here.mint(scope=SYNC)
     headers = {NODE_HEADER: node_id.encode()}
     reply = common("POST", "/sync/diff", json={}, token=peer, headers=headers)
@@ -148,7 +148,7 @@ def keep_a_secret(call: Browser) -> None:
     call.repository.commit(lambda draft: operations.put_file(draft, path, state)).result()
 
 
-def test_the_system_namespace_is_for_peers_and_for_root_that_asks(call: Browser) -> None:
+def test_system_namespace_is_sent_to_peers_and_to_root_on_request(call: Browser) -> None:
     keep_a_secret(call)
     for scope, body, sees in (
         (SYNC, {}, True),
@@ -164,7 +164,7 @@ def test_the_system_namespace_is_for_peers_and_for_root_that_asks(call: Browser)
         assert (chunk_id(b"secret").hex() in answer["chunk_hashes_needed"]) is sees, (scope, body)
 
 
-def test_a_peer_without_versions_gets_nothing_that_it_would_take_for_its_own(
+def test_aeordb_peer_receives_no_system_config_permission_or_log_paths(
     call: Browser,
 ) -> None:
     keep_a_secret(call)
@@ -175,7 +175,7 @@ def test_a_peer_without_versions_gets_nothing_that_it_would_take_for_its_own(
     assert (told(answer), answer["chunk_hashes_needed"]) == ({"files_added": ["/a"]}, names(b"1"))
 
 
-def test_pages_are_led_on_by_the_token_alone_and_hold_what_a_peer_can_fetch(call: Browser) -> None:
+def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: Browser) -> None:
     for number in range(5):
         put(call.repository, f"/{number}", b"%d" % number * 1000)
     token = None
@@ -192,7 +192,7 @@ def test_pages_are_led_on_by_the_token_alone_and_hold_what_a_peer_can_fetch(call
 
 
 # Invalid cursors
-def test_an_unknown_forged_foreign_or_future_place_starts_from_the_beginning(
+def test_unknown_forged_foreign_or_future_cursor_causes_a_full_listing(
     call: Browser,
 ) -> None:
     put(call.repository, "/a", b"1")
@@ -214,7 +214,7 @@ def test_an_unknown_forged_foreign_or_future_place_starts_from_the_beginning(
         assert keys(call, cursor=cursor) == [b"a"], cursor
 
 
-def test_a_feed_that_was_cut_short_is_not_read_with_a_gap(call: Browser) -> None:
+def test_truncated_feed_is_never_read_with_a_gap(call: Browser) -> None:
     repository = call.repository
     put(repository, "/a", b"1")
     root = diff(call)["root_hash"]
@@ -230,7 +230,7 @@ def test_a_feed_that_was_cut_short_is_not_read_with_a_gap(call: Browser) -> None
 
 
 # In frames
-def test_frames_say_who_answers_and_how_to_go_on(call: Browser) -> None:
+def test_frames_identify_the_node_and_carry_the_next_cursor(call: Browser) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     peer = call.here.mint(scope=SYNC)
@@ -243,7 +243,7 @@ def test_frames_say_who_answers_and_how_to_go_on(call: Browser) -> None:
     assert in_frames(call, peer, cursor=end.cursor)[1:] == ([], end)
 
 
-def test_who_has_the_same_trees_is_led_past_the_listing(call: Browser) -> None:
+def test_caller_with_identical_trees_skips_the_full_listing(call: Browser) -> None:
     put_many(call.repository, ["/a", "/gone"])
     call("DELETE", "/files/gone")
     root, graves = call.repository.head.root.hex(), call.repository.head.graves.hex()
@@ -266,7 +266,7 @@ def test_what_came_from_the_asking_node_is_left_out(call: Browser) -> None:
         assert keys(call, peer, cursor=cursor) == wanted, node_id
 
 
-def test_only_a_peer_that_asks_and_is_told_all_is_told_what_the_node_knows(call: Browser) -> None:
+def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(call: Browser) -> None:
     put_many(call.repository, ["/a", "/b", "/c"])
     peer = call.here.mint(scope=SYNC)
     known = in_frames(call, peer, knowledge=True)[2].knowledge
@@ -278,7 +278,7 @@ def test_only_a_peer_that_asks_and_is_told_all_is_told_what_the_node_knows(call:
         assert in_frames(call, peer, knowledge=True)[2].knowledge is None
 
 
-def test_a_word_is_enough_for_a_peer_to_whom_nothing_new_is_to_be_told(call: Browser) -> None:
+def test_up_to_date_peer_receives_a_single_end_frame(call: Browser) -> None:
     def page(same: str, token: str | None, **body: Any) -> list[Frame]:
         asked = {"cursor": end.cursor, "node_id": 3, "knowledge": True, **body}
         reply = call("POST", f"/sync/diff?same={same}", json=asked, headers=FRAMES, token=token)
