@@ -69,7 +69,7 @@ def test_json_pages_lead_every_reader_to_the_tree(
 
 @settings(max_examples=50)
 @given(histories, small, st.integers(1, 5))
-def test_frames_tell_a_node_of_every_key_while_others_write(
+def test_frames_deliver_every_key_despite_concurrent_writes(
     history: list[Operation | str], page: int, scan: int
 ) -> None:
     with (
@@ -85,7 +85,7 @@ def test_frames_tell_a_node_of_every_key_while_others_write(
 
 @settings(max_examples=25)
 @given(st.lists(operations, max_size=30), st.integers(0, 30))
-def test_nothing_that_came_from_a_node_goes_back_to_it(history: list[Operation], at: int) -> None:
+def test_entries_from_a_node_are_not_echoed_back_to_it(history: list[Operation], at: int) -> None:
     source, target = memory_repository(node=5), memory_repository(node=7)
     for operation in history[:at]:
         perform(target, operation)
@@ -107,7 +107,7 @@ def test_nothing_that_came_from_a_node_goes_back_to_it(history: list[Operation],
     target.close()
 
 
-def test_what_a_page_told_and_what_ended_since_is_taken_back() -> None:
+def test_file_deleted_after_its_page_was_sent_is_reported_as_deleted() -> None:
     repository = memory_repository()
     perform(repository, ("put", "/a", 0))
     perform(repository, ("put", "/b", 0))
