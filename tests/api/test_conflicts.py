@@ -320,7 +320,9 @@ def test_resolving_needs_update_permission_and_reveals_no_hidden_conflict(call: 
 
 # Undoing
 @pytest.mark.parametrize("asked", [{"pick": "winner"}, {"pick": "loser", "keep_both": "b"}])
-def test_resolution_is_undone_with_the_version_in_its_response(call: Browser, asked: dict[str, str]) -> None:
+def test_resolution_is_undone_with_the_version_in_its_response(
+    call: Browser, asked: dict[str, str]
+) -> None:
     conflict(call)
     before = show(call)
     told = settle(call, undo=settle(call, **asked).json()["version"]).json()

@@ -100,7 +100,9 @@ async def test_write_event_has_the_aeordb_format(there: Served) -> None:
     }
 
 
-async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(there: Served) -> None:
+async def test_overwrites_deletions_folders_symlinks_and_conflicts_emit_events(
+    there: Served,
+) -> None:
     def types() -> list[str]:
         return [entry["entry_type"] for entry in stream.seen[-1].data["payload"]["entries"]]
 
@@ -134,7 +136,9 @@ async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: Served) ->
                 assert event.data["payload"]["root_hash"] == answer.json()["root_hash"]
 
 
-async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(there: Served) -> None:
+async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(
+    there: Served,
+) -> None:
     async def after(method: str, url: str, **body: str) -> tuple[str | None, str, str]:
         await there.call(method, f"/versions/{url}", json=body)
         event = await stream.event()
@@ -571,7 +575,9 @@ async def test_a_stream_has_a_pulse_while_the_node_starts_and_ends_when_it_has()
     assert (set(pulses), end) == ({sse.EMPTY}, b"")
 
 
-async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(there: Served) -> None:
+async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(
+    there: Served,
+) -> None:
     repository, node = there.repository, there.here.node
     node.sync_stats.listen(lambda: node.bus.publish(Committed(repository.head, ())))
     put(repository, "/a", b"1")

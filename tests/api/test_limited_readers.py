@@ -32,7 +32,9 @@ def diff(call: Browser, key: str, since: Any = None, **body: object) -> Any:
     return call.json("POST", "/sync/diff", json=body, token=key)
 
 
-def test_diff_lists_only_readable_paths_whatever_the_request_selects(call: Browser, key: str) -> None:
+def test_diff_lists_only_readable_paths_whatever_the_request_selects(
+    call: Browser, key: str
+) -> None:
     for asked in ({}, {"paths": ["**"]}, {"paths": ["/other/**", "/open/*"]}):
         reply = diff(call, key, **asked)
         assert told(reply) == {"files_added": ["/open/a"]}, asked

@@ -103,7 +103,9 @@ def test_a_policy_applies_to_the_store_from_the_moment_it_exists(call: Browser) 
 # Public links
 
 
-def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(call: Browser, share: Make) -> None:
+def test_public_link_to_the_parent_shows_nothing_of_a_private_folder(
+    call: Browser, share: Make
+) -> None:
     make(call)
     put(call, "/home/notes.private/a", b"ordinary")
     link(call, "/home/shortcut", "diary.private")

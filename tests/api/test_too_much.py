@@ -64,7 +64,9 @@ def test_listing_with_slow_rules_is_subject_to_the_concurrency_limit(
         assert (call.json("GET", url, token=slow), len(turns)) == (told, before + 1)
 
 
-def test_derived_keys_share_the_concurrency_limit_of_their_parent(call: Browser, turns: list[bytes]) -> None:
+def test_derived_keys_share_the_concurrency_limit_of_their_parent(
+    call: Browser, turns: list[bytes]
+) -> None:
     keys = [key_with(call, [READS]).json()["key"] for _ in range(2)]
     keys += [key_with(call, [], keys[-1]).json()["key"]]
     keys += [key_with(call, [READS], keys[-1]).json()["key"]]

@@ -225,7 +225,9 @@ def test_chains_per_key_are_limited_but_revoked_chains_are_remembered(
     assert statuses(call, told["token"]) == {401}
 
 
-def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(call: Browser, key: str) -> None:
+def test_cleanup_removes_expired_tokens_and_keys_and_reports_counts(
+    call: Browser, key: str
+) -> None:
     def cleaned() -> tuple[int, int]:
         told = call.json("POST", "/system/tasks/cleanup")
         return told["tokens_cleaned"], told["keys_cleaned"]

@@ -33,7 +33,9 @@ STRING = b"text/plain;charset=UTF-8"
         ("source.html", b"text/plain", "text/plain"),
     ],
 )
-def test_missing_or_generic_media_type_is_guessed_from_the_file_name(name: str, stated: bytes | None, kept: str) -> None:
+def test_missing_or_generic_media_type_is_guessed_from_the_file_name(
+    name: str, stated: bytes | None, kept: str
+) -> None:
     assert content_type(stated, name, b"\0") == kept
 
 

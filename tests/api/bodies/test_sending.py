@@ -71,7 +71,9 @@ def ask(call: Browser, manner: str = "") -> tuple[list[bytes], list[bytes]]:
     return chunks, [frame.payload for frame in frames if frame.kind is Kind.MISSING]
 
 
-def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(call: Browser, helper: Helper) -> None:
+def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(
+    call: Browser, helper: Helper
+) -> None:
     reply = call("GET", "/files/a")
     assert (reply.status_code, reply.content) == (200, b"precious")
     assert helper.asked == [{NAME}]
@@ -79,9 +81,7 @@ def test_damaged_chunk_is_repaired_from_a_peer_during_a_read(call: Browser, help
     assert len(helper.asked) == 1
 
 
-def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(
-    call: Browser, helper: Helper
-) -> None:
+def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(call: Browser, helper: Helper) -> None:
     helper.holds = False
     reply = call("GET", "/files/a")
     assert problem(reply) == (500, "CORRUPT")
@@ -91,9 +91,7 @@ def test_read_fails_with_corrupt_if_no_peer_has_the_chunk(
     assert call.read("/a") == b"precious"
 
 
-def test_ineffective_repair_is_not_retried_within_a_request(
-    call: Browser, helper: Helper
-) -> None:
+def test_ineffective_repair_is_not_retried_within_a_request(call: Browser, helper: Helper) -> None:
     helper.repository = None
     assert call.status("GET", "/files/a") == 500
     assert helper.asked == [{NAME}]

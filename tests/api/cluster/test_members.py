@@ -30,7 +30,7 @@ def ask(call: Browser, fields: dict[str, str], path: str = "/sync/diff") -> http
     return call("POST", path, json=body, headers=headers, token=call.here.mint(scope=SYNC))
 
 
-def test_who_asks_for_changes_is_written_down_first_and_a_removed_node_gets_nothing(
+def test_diff_registers_the_caller_as_a_member_and_refuses_a_removed_node(
     call: Browser,
 ) -> None:
     roster = call.here.node.member.roster
@@ -56,7 +56,7 @@ def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
     assert ask(call, {CERTIFICATE_HEADER: "x"}).status_code == 400
 
 
-def test_a_copy_of_a_node_that_runs_beside_it_is_refused(
+def test_clone_of_a_running_node_is_refused(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.members.roster.TWIN_S", -1.0)
