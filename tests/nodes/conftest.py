@@ -1,4 +1,4 @@
-"""Nodes that the tests of a module share, and somebody who calls commands."""
+"""Node fixtures shared by the tests of a module, and helpers that run commands."""
 
 import io
 import json
@@ -29,7 +29,7 @@ SOON = ("--sync-interval", "1")
 
 @dataclass
 class Done:
-    """What came of a command."""
+    """The captured output of a command."""
 
     stdout: bytes
     stderr: bytes
@@ -52,7 +52,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 @contextmanager
 def hidden_pair(folder: Path) -> Iterator[Pair]:
-    """A node, and one behind a wall that joined it: only the second can reach the first."""
+    """Start two nodes, the second as if behind a firewall: only it can reach the first."""
     nowhere = ("--advertise-url", f"http://127.0.0.1:{free_port()}")
     with NodeProcess(folder / "a") as a, a.admit(folder / "b", *nowhere) as b:
         await_links(b)
@@ -64,7 +64,7 @@ def start_command(data: Path, *flags: str, port: int = 0) -> list[str]:
 
 
 def refused_start(code: int, data: Path, *flags: str, port: int = 0, **environment: str) -> str:
-    """What a node prints that ends with this code and one error instead of getting ready."""
+    """Return the output of a node that fails to start with this exit code and one error."""
     Path(f"{data}.log").unlink(missing_ok=True)
     with (
         pytest.raises(NodeFailedError) as caught,
@@ -78,7 +78,7 @@ def refused_start(code: int, data: Path, *flags: str, port: int = 0, **environme
 
 
 def backup(node: NodeProcess, part: str = "") -> Path:
-    """Stop a node for a copy of its data folder, or of a folder in that."""
+    """Stop a node, copy its data folder (or a subfolder), and start the node again."""
     node.stop()
     copy = Path(shutil.copytree(node.data / part, f"{node.data}.backup"))
     node.start()
@@ -86,7 +86,7 @@ def backup(node: NodeProcess, part: str = "") -> Path:
 
 
 def put_back(node: NodeProcess, copy: Path, part: str = "") -> None:
-    """Stop a node, and start it with a `backup`."""
+    """Stop a node, restore a copy made by `backup`, and start the node again."""
     node.stop()
     shutil.rmtree(node.data / part)
     shutil.copytree(copy, node.data / part)
@@ -94,18 +94,18 @@ def put_back(node: NodeProcess, copy: Path, part: str = "") -> None:
 
 
 def absence(node: NodeProcess) -> dict[str, Any]:
-    """What a node that was away asks a person; nothing once that is settled."""
+    """Return the pending decision of a node that was offline; empty once it is resolved."""
     return node.get("/sync/status")["absence"] or {}
 
 
 def pull_twice(*nodes: NodeProcess) -> None:
-    """Let each pull from all others: what has not come by then is kept back."""
+    """Make every node pull from all others twice, so anything still missing is withheld."""
     for node in nodes * 2:
         assert node.post("/sync/trigger")["peers_failed"] == 0
 
 
 def peer_token(node: NodeProcess, user: UUID = ROOT) -> str:
-    """A token such as the nodes of its cluster call each other with."""
+    """Return a token of the kind that the nodes of this cluster use to call each other."""
     now = int(time.time())
     return mint(DataFolder(node.data).kept_key(), user, issued=now, expires=now + 60, scope=SYNC)
 
@@ -119,7 +119,7 @@ def seconds_until(condition: Callable[[], object]) -> float:
 def aeorsync(
     *words: object, typed: bytes = b"", code: int = 0, **variables: str
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command in a process of its own; it has a terminal if anything is typed."""
+    """Run a command in a subprocess, with a terminal if ``typed`` provides input."""
     person, terminal = os.openpty()
     os.write(person, typed)
     try:
@@ -141,7 +141,7 @@ def aeorsync(
 
 @pytest.fixture
 def environment(node: NodeProcess, tmp_path: Path) -> dict[str, str]:
-    """What a process of its own is given."""
+    """The environment variables for a command that runs in a subprocess."""
     told = {"AEORSYNC_URL": node.url, "AEORSYNC_KEY": node.key or "", "COLUMNS": "200"}
     home = {"HOME": str(tmp_path), "XDG_CONFIG_HOME": str(tmp_path / "config")}
     return {**os.environ, **told, **home, "NO_COLOR": "1"}
@@ -154,7 +154,7 @@ def run(
     monkeypatch: pytest.MonkeyPatch,
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> Run:
-    """Runs ``aeorsync ...`` in a folder of its own, in this process: a start takes longest."""
+    """Run ``aeorsync ...`` in its own directory, in this process to save the startup time."""
     (tmp_path / "here").mkdir()
     monkeypatch.chdir(tmp_path / "here")
     for name, value in environment.items():

@@ -1,4 +1,4 @@
-"""One folder, one cluster, many ways to it: what was agreed on stays agreed on."""
+"""A folder keeps its synced state when it reaches one cluster at different addresses."""
 
 import json
 import shutil
@@ -30,7 +30,7 @@ def sync(folder: FolderProcess, url: str, code: int = 0) -> str:
 
 
 def age(folder: FolderProcess) -> None:
-    """Make what is known of a folder what a version without names of clusters would have kept."""
+    """Rewrite a folder's state in the format of a release that recorded no cluster name."""
     places = FolderRegistry(folder.state / "aeorsync")
     ((place, note),) = places.all()
     path = place.folder / "note.json"

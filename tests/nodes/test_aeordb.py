@@ -1,4 +1,4 @@
-"""A real node and an AeorDB node stay equal, whoever writes, and nothing is lost on ours."""
+"""A real node stays in sync with an AeorDB node and loses nothing, whichever one writes."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,7 +13,7 @@ from tests.support.nodes import NodeProcess, await_links, is_active, wait_until
 
 
 class Two:
-    """One of ours and one of theirs."""
+    """An aeorsync node (``ours``) and an AeorDB node (``theirs``)."""
 
     def __init__(self, ours: NodeProcess, theirs: AeorDB) -> None:
         self.ours = ours
@@ -37,12 +37,12 @@ class Two:
         return int(self.ours.get("/sync/status")["seq"])
 
     def look(self) -> None:
-        """Let ours pull from theirs."""
+        """Make the aeorsync node pull from the AeorDB node."""
         answer = self.ours.post("/sync/trigger")
         assert answer["peers_failed"] == 0, answer
 
     def exchange(self) -> None:
-        """Let each pull from the other."""
+        """Make each node pull from the other."""
         self.look()
         self.theirs.tick()
 
@@ -50,7 +50,7 @@ class Two:
         wait_until(lambda: self.exchange() or condition())
 
     def settle(self) -> None:
-        """Let both pull until they are equal."""
+        """Make both nodes pull until they are in sync."""
         self.exchange_until(lambda: self.files() == self.theirs.files())
         self.look()
 
@@ -63,7 +63,7 @@ def two(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Two]:
 
 @contextmanager
 def joined(folder: Path) -> Iterator[Two]:
-    """An AeorDB node that joined one of ours, and was activated."""
+    """Start an aeorsync node and an activated AeorDB node that has joined it."""
     with NodeProcess(folder / "a", *SOON) as ours, serving(AeorDB()) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
         theirs.peers[0].state = "active"
@@ -143,7 +143,8 @@ def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
     seq = two.seq()
     for _ in range(2):
         two.exchange()
-    # It was told of our file as of one cut elsewhere, and no byte of it came back.
+    # AeorDB reported our file with different chunk boundaries, and none of it was downloaded
+    # again.
     assert [kind for kind, _ in two.theirs.requests if kind == "chunks"] == []
     edited = theirs[:900_000] + b"edited"
     two.theirs.put("/large/theirs", edited)

@@ -1,4 +1,4 @@
-"""A node that collects garbage while people work meets no failure."""
+"""Requests do not fail while a node collects garbage."""
 
 import sqlite3
 import threading
@@ -15,14 +15,14 @@ BODIES = [Random(seed).randbytes(30_000 + seed * 40_000) for seed in range(6)]
 
 
 def make_old(data: Path) -> None:
-    """Make every chunk look as if it had been put long ago."""
+    """Make every chunk look as if it had been stored long ago."""
     with closing(sqlite3.connect(data / "meta.sqlite3", timeout=30)) as db, db:
         db.execute("UPDATE chunks SET touched = 1")
 
 
 @dataclass
 class Users:
-    """People who write and read while garbage is collected."""
+    """Clients that write and read during garbage collection."""
 
     node: NodeProcess
     stop: threading.Event = field(default_factory=threading.Event)
@@ -35,7 +35,7 @@ class Users:
                 number = self.counts["put"]
                 body, path = BODIES[(number + who) % len(BODIES)], f"/files/w{who}/f{number % 3}"
                 answer = client.put(path, content=body)
-                # It may be told to send again what was collected under its hands.
+                # The node may request a retry if chunks were collected during the upload.
                 if answer.status_code == 503 and "send them again" in answer.text:
                     answer = client.put(path, content=body)
                 self.note("put", answer.status_code == 201, answer.text)
@@ -56,7 +56,7 @@ class Users:
 
 
 def collect_often(node: NodeProcess) -> int:
-    """Collect again and again; returns how many chunks went."""
+    """Run garbage collection repeatedly, and return the number of chunks removed."""
     collected = 0
     with node.client() as client:
         for _ in range(6):

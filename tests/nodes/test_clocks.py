@@ -1,4 +1,4 @@
-"""A clock that was wrong for a while, and is right again."""
+"""Nodes whose clock is wrong for a while and is then corrected."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,7 +14,7 @@ DAY = 86_400
 
 @contextmanager
 def another_time(node: NodeProcess, seconds: int) -> Iterator[None]:
-    """Let a node run with a clock that is wrong by so much."""
+    """Run a node with its clock offset by ``seconds``."""
     node.stop()
     before, node.environment = node.environment, {**node.environment, **skewed(seconds)}
     node.start()

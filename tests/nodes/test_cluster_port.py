@@ -1,4 +1,4 @@
-"""What nodes of dnsplane say to the cluster port, and what it answers: byte by byte."""
+"""Requests from dnsplane nodes to the cluster port, and its responses, byte for byte."""
 
 import json
 import socket
@@ -39,7 +39,7 @@ def hang_up() -> Iterator[None]:
 
 
 class Client:
-    """A node of dnsplane, as far as the port sees it."""
+    """A client that acts like a dnsplane node on the cluster port."""
 
     def __init__(self, port: int, first: bytes = AUTH) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
@@ -53,7 +53,7 @@ class Client:
         return heard
 
     def rest(self) -> bytes:
-        """All that comes until the node ends the connection."""
+        """Read until the node closes the connection."""
         return self.read(1 << 30)
 
     def ask(self, said: bytes) -> dict[str, object]:
@@ -69,7 +69,7 @@ def let_in(port: int, token: str = TOKEN) -> Client:
 
 
 def push(port: int, sender: str, seq: int, *records: str, at: int = 0) -> None:
-    """Send a snapshot, and wait until it is taken."""
+    """Send a snapshot, and wait until the node has applied it."""
     head = f'{{"type":"records_full","node_id":"{sender}","seq":{seq},"timestamp_unix":{at},'
     sent = frame(f'{head}"records":[{",".join(records)}]}}')
     assert let_in(port).ask(sent + frame('{"type":"ping"}')) == {"type": "pong"}
@@ -97,7 +97,7 @@ def start(folder: Path) -> NodeProcess:
 
 @contextmanager
 def linked(folder: Path) -> Iterator[Pair]:
-    """Two nodes of one cluster; the first has the port."""
+    """Start two nodes of one cluster. Only the first has a cluster port."""
     with start(folder / "a") as node, NodeProcess(folder / "b") as other:
         body = {"address": other.url, "key": other.key}
         node.told("POST", "/sync/joining", json=body)
@@ -160,7 +160,8 @@ def test_a_bad_frame_ends_its_connection_and_no_other(node: NodeProcess, bad: by
 def test_records_are_files_and_come_back_as_they_were_sent(tmp_path: Path) -> None:
     with start(tmp_path / "a") as node:
         port = port_of(node)
-        # Who takes this snapshot would lose all records; without a node id nobody takes it.
+        # Applying this empty snapshot would delete all records. Peers ignore it as it has no node
+        # id.
         assert pull(port) == {
             "type": "records_full", "node_id": "", "seq": 0, "timestamp_unix": 0, "records": []
         }  # fmt: skip
@@ -172,7 +173,7 @@ def test_records_are_files_and_come_back_as_they_were_sent(tmp_path: Path) -> No
         first = pull(port)
         assert first["node_id"] == str(node.node_id)
         assert first["records"] == [json.loads(OTHER), json.loads(RECORD)]
-        # Neither another question nor a snapshot that is known makes them any newer.
+        # Neither a repeated pull nor an already known snapshot advances the sequence number.
         push(port, "node-1", 1)
         assert pull(port) == first
         mine = node.ask(
@@ -207,7 +208,7 @@ def test_an_administrator_changes_settings_at_once_and_for_good(tmp_path: Path) 
         let_in(port, SECOND)
         node.stop()
         assert not any(secret in node.log for secret in (TOKEN, ADMIN, SECOND))
-        # Who gives the node another token means that.
+        # A changed token in the environment overrides the stored one.
         node.environment["AEORSYNC_CLUSTER_TOKEN"] = "one of its own"
         node.start()
         let_in(port, "one of its own")

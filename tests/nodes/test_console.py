@@ -1,4 +1,4 @@
-"""The console of real nodes, as browsers, and pages that mean no good, call it."""
+"""The console of real nodes, as called by browsers and by malicious pages."""
 
 import json
 import os
@@ -115,7 +115,7 @@ def run(
 
 
 def code_of(text: str) -> str:
-    """The code in the first link of a text."""
+    """Return the sign-in code from the first link in a text."""
     found = re.search(r"#sign-in=([0-9a-f]+)", text)
     assert found
     return found[1]

@@ -20,7 +20,7 @@ NOTES = {f"notes/{number}": f"note {number}" for number in range(5)}
 
 @pytest.fixture
 def ada(node: NodeProcess, tmp_path: Path) -> Iterator[FolderProcess]:
-    """A synced folder with a blank in its name."""
+    """A synced folder with a space in its name."""
     with FolderProcess(tmp_path, "my docs", f"{node.url}/{tmp_path.name}", node.key or "") as ada:
         for path, text in (PHOTOS | NOTES).items():
             (ada.root / path).parent.mkdir(exist_ok=True)
@@ -58,7 +58,7 @@ def held_message(who: FolderProcess) -> str:
 
 
 def follow(who: FolderProcess, message: str, word: str, *more: str) -> None:
-    """Run the one command in a message that has a word."""
+    """Run the only command in ``message`` that contains ``word``."""
     commands = map(shlex.split, re.findall(r"`aeorsync (.+?)`", message))
     [command] = [words for words in commands if word in words]
     done = who.aeorsync(*command, *more)

@@ -1,4 +1,4 @@
-"""AeorDB's desktop client works against our server: what it calls, reads and expects."""
+"""The requests and expectations of AeorDB's desktop client are met by our server."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -46,7 +46,7 @@ Make = Callable[..., Desktop]
 
 @pytest.fixture
 def desktop(node: NodeProcess, tmp_path: Path) -> Iterator[Make]:
-    """Makes clients of the node, each with a folder of its own."""
+    """A factory for desktop clients of the node, each with its own folder."""
     with ExitStack() as stack:
 
         def make(name: str, key: str | None = None) -> Desktop:
@@ -71,7 +71,7 @@ def test_two_folders_become_equal_pass_by_pass(desktop: Make) -> None:
     assert a.seen.failures == b.seen.failures == []
     assert a.browse("/deep") == [("er", 3)]
     assert {("a.txt", 2), ("link", 8)} < {*a.browse("/")}
-    # Nothing is sent again but the links, which it puts on every pass.
+    # Only symlinks are uploaded again, because the client uploads them on every pass.
     sent = len(a.seen.calls)
     a.sync()
     assert a.seen.calls[sent:] == [("POST", "/sync/diff"), ("PUT", "/links/link")]
@@ -93,7 +93,7 @@ def test_changes_moves_and_deletions_travel(node: NodeProcess, desktop: Make) ->
     a, b = desktop("a"), desktop("b")
     for name in ("stay", "edit", "move", "gone"):
         write(a.folder, name, name.encode())
-    # Twice, or it would pull its own files again over what is edited next: a known habit.
+    # Sync a twice. Otherwise it downloads its own files over the next edits (a known quirk).
     for client in (a, b, a):
         client.sync()
     created = node.ask("HEAD", "/files/move").headers["x-aeordb-created-at"]
@@ -116,7 +116,8 @@ def test_what_one_writes_the_other_has_a_moment_later(desktop: Make) -> None:
         wait_until(lambda: a.seen.connects and b.seen.connects)
         write(a.folder, "live.txt", b"one")
         wait_until(lambda: tree(b.folder) == {"live.txt": b"one"} and a.has_heard(b"one"))
-        # An overwrite is told as entries_created, which is all it listens to.
+        # An overwrite is reported as entries_created, the only event type the client handles for
+        # it.
         heard = len(b.seen.events)
         write(a.folder, "live.txt", b"two!")
         wait_until(lambda: tree(b.folder) == {"live.txt": b"two!"} and a.has_heard(b"two!"))
@@ -162,7 +163,7 @@ def test_a_key_with_rules_syncs_what_it_may_and_nothing_else(
     write(guest.folder, "docs/mine", b"m")
     write(guest.folder, "other/mine", b"m")
     guest.sync()
-    # What is refused looks missing, and holds nothing else up.
+    # A forbidden path is reported as missing, and does not block the other files.
     assert guest.seen.failures == ["PUT /files/other/mine: 404"]
     root = desktop("root")
     root.sync()

@@ -1,6 +1,6 @@
-"""Several folders, people and programs in all of them, and processes that die: nothing is lost.
+"""No data is lost when users and programs change several folders and processes are killed.
 
-The short form of ``./scripts/try-folders``, with fixed seeds.
+This is the short form of ``./scripts/try-folders``, with fixed seeds.
 """
 
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Three nodes: what a majority held is there when nodes freeze, die and are cut apart."""
+"""Writes acknowledged by a majority of three nodes survive freezes, kills and partitions."""
 
 import shutil
 import signal
@@ -29,7 +29,7 @@ def test_a_quorum_write_outlives_the_node_that_took_it_while_another_one_is_froz
         c.process.send_signal(signal.SIGCONT)
         holders = set(reply.headers["x-acknowledged-by"].split(", "))
         assert (reply.status_code, holders) == (201, {str(a.node_id), str(b.node_id)})
-        # Of three nodes two are left: a majority, one of which has the file.
+        # The two remaining nodes are a majority, and one of them has the file.
         wait_until(lambda: c.ask("GET", "/files/kept", headers={"X-Read": "quorum"}).is_success)
         assert c.read("/kept") == b"kept"
 
@@ -86,7 +86,7 @@ def test_what_a_majority_acknowledged_survives_all_cuts(tmp_path: Path) -> None:
             assert person.write(2, "/alone") in {503, 504}
             assert person.write(0, "/together") == 201
             assert person.write(1, "/together") == 201
-            # Once it knows that nobody answers, it does not even begin.
+            # Once the node knows that its peers are unreachable, it rejects the write up front.
             wait_until(lambda: person.write(2, "/alone") == 503)
             network.heal()
             network.cut((0, 1), (1, 2))

@@ -1,4 +1,4 @@
-"""What a real node does with clients that mean harm: it refuses, changes nothing, and goes on."""
+"""A real node rejects malicious requests, changes nothing and keeps running."""
 
 import asyncio
 import contextlib
@@ -115,7 +115,7 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
 
 def test_what_was_done_is_not_answered_as_refused(node: NodeProcess, client: httpx.Client) -> None:
     answer = say(node, head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
-    time.sleep(0.2)  # it may be done after it was answered
+    time.sleep(0.2)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200
     assert is_there == (status_of(answer) == 201)
 
@@ -125,7 +125,7 @@ def test_what_was_done_is_not_answered_as_refused(node: NodeProcess, client: htt
 def test_a_bad_path_is_refused_wherever_one_is_taken(
     client: httpx.Client, path: str, expected: int
 ) -> None:
-    end = quote(path).replace(".", "%2E")  # or our own client would tidy it up
+    end = quote(path).replace(".", "%2E")  # otherwise our own client would normalize it
     asked: list[tuple[str, str, object]] = [
         ("GET", f"/files/{end}", None),
         ("PUT", f"/files/{end}", None),
@@ -326,11 +326,14 @@ def test_clients_that_cling_cost_the_others_nothing(
         assert client.get("/files/clung").content == b"after"
         assert client.get("/files/n").status_code == 404
         assert memory_of(node) - before < 60 * MIB
-    wait_until(lambda: len(sockets_of(node) - used) <= 1)  # that of `client`
+    wait_until(lambda: len(sockets_of(node) - used) <= 1)  # the socket of `client`
 
 
 def sockets_of(node: NodeProcess) -> set[str]:
-    """Its open sockets. Other descriptors come and stay: each new thread opens the database."""
+    """Return the node's open sockets.
+
+    Other descriptors are ignored, because each new thread opens the database and keeps it open.
+    """
     targets = set()
     for descriptor in Path(f"/proc/{node.process.pid}/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):  # closed meanwhile
@@ -367,7 +370,10 @@ def test_requests_without_end_wait_until_the_answers_are_read(tmp_path: Path) ->
 
 
 def flood(node: NodeProcess, start: bytes, more: bytes, most: int) -> int:
-    """Bytes the node took, of ``most``, before it closed or let us wait for a second."""
+    """Send up to ``most`` bytes, and return how many the node accepted.
+
+    Sending stops when the node closes the connection or blocks for a second.
+    """
     with socket.create_connection(("127.0.0.1", node.port), 1) as talk:
         sent = talk.send(start) if start else 0
         with contextlib.suppress(OSError):

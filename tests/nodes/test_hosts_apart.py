@@ -1,4 +1,4 @@
-"""Machines on one wire: addresses that change, and connections that lead nowhere any more."""
+"""Separate hosts on one network, with changing addresses and dead connections."""
 
 import asyncio
 from itertools import count

@@ -1,4 +1,4 @@
-"""What a wheel holds is enough: no file of the checkout is needed to run aeorsync."""
+"""The wheel is self-contained: aeorsync runs without any file from the checkout."""
 
 import json
 import os
@@ -26,7 +26,7 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     subprocess.run([*build, "wheel"], cwd=folder / archive.name[: -len(".tar.gz")], check=True)
     venv.create(folder / "venv")
     own = Path(sysconfig.get_path("purelib", vars={"base": str(folder / "venv")}))
-    # A path in such a file brings packages, but no checkout that is installed among them.
+    # A path in a .pth file exposes the packages there, but not an editable install among them.
     (own / "others.pth").write_text(sysconfig.get_path("purelib"))
     [wheel] = folder.glob("*.whl")
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]

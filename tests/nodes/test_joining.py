@@ -1,4 +1,4 @@
-"""Joining is a decision: what has files of its own is not mixed with another cluster unasked."""
+"""A node that has its own files is merged into another cluster only with confirmation."""
 
 import json
 import os
@@ -65,7 +65,7 @@ def test_a_node_with_files_joins_another_cluster_only_when_somebody_agrees(
             assert client.get("/files/ours").status_code == 200
             kept = [item["name"] for item in client.get("/versions/snapshots").json()["items"]]
         assert [name for name in kept if name.startswith("auto-pre-join ")]
-        # The same unit file from now on, without the consent.
+        # From now on the same command line works without --merge.
         a.restart(*SOON, *other.joining)
 
 
@@ -82,7 +82,7 @@ def test_a_member_may_name_any_node_of_its_cluster_and_nobody_is_asked(tmp_path:
         a.put("/x")
         wait_until(lambda: b.paths() == c.paths() == {"/x"})
         c.restart(*SOON, *b.joining)
-        # One that is down is not asked either, once it let us in.
+        # The node also starts while the join target is down, since it has joined that node before.
         c.stop()
         b.stop()
         c.start()
@@ -167,7 +167,7 @@ def test_joining_again_is_not_needed_and_makes_no_second_peer_also_from_another_
         assert [one["address"] for one in b.peers()] == [other]
 
 
-# While it runs
+# Joining while the node is running
 
 
 def join(node: NodeProcess, to: NodeProcess, **more: Any) -> httpx.Response:
@@ -190,7 +190,7 @@ def test_a_node_joins_while_it_runs_or_stays_as_it_was(tmp_path: Path) -> None:
 
         reply = join(b, a, merge=True).json()
         assert (reply["node_id"], reply["is_restarting"]) == (a.node_id, True)
-        # The answer is a promise: the node is a member after any crash.
+        # The response means that the join is durable: the node is a member after any crash.
         b.kill()
         b.start()
         await_links(a, b)
@@ -205,7 +205,7 @@ def test_who_is_alone_takes_over_the_key_of_the_others(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
         order = {"address": a.url, "key": a.key}
         assert b.ask("POST", "/sync/joining", json=order).json()["is_restarting"]
-        # One that is just starting anew may say nothing at all.
+        # A node that is restarting may not respond at all.
         with suppress(httpx.TransportError):
             assert not b.ask("GET", "/system/ready").is_success
         await_links(a, b)
@@ -218,7 +218,7 @@ def test_who_is_alone_takes_over_the_key_of_the_others(tmp_path: Path) -> None:
 
 
 class Forgetful(Relay):
-    """Breaks when a node answers the order to join."""
+    """A relay that cuts the connection when the node responds to the join request."""
 
     def _hold_back(self, size: int, *, is_forward: bool) -> None:
         is_answer = not is_forward and size > len(b"HTTP/1.1 100 Continue\r\n\r\n")
@@ -233,7 +233,7 @@ def test_a_node_that_is_told_to_join_has_its_filter_though_its_answer_is_lost(
         a.put("/secret")
         a.put("/public/x")
         only = {"sync_paths": ["/public/**"]}
-        # A refusal leaves no link, and one that was there as it was.
+        # A refused join adds no peer connection and leaves an existing one unchanged.
         assert join(a, other, **only).json()["code"] == "WOULD_MERGE"
         assert len(a.peers()) == 1
         was = a.post("/sync/peers", address=other.url, excludes=["/old/**"])["node_id"]
@@ -296,6 +296,6 @@ def test_a_chosen_name_is_refused_while_its_node_is_there_and_never_at_a_restart
         assert not (tmp_path / "b").exists()
         with NodeProcess(tmp_path / "b", *joining, "attic") as b:
             wait_until(lambda: names(a).get(b.node_id) == "attic")
-        # Renamed at a restart it has to run, and is told apart.
+        # A node that is renamed at a restart must still start, so its name gets a suffix.
         with NodeProcess(tmp_path / "b", *SOON, "--name", "nas") as b:
             wait_until(lambda: names(a)[b.node_id] == f"nas-{str(b.node_id)[-4:]}")

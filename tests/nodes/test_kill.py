@@ -1,4 +1,4 @@
-"""kill -9 under load, in an upload and before an answer: what was acknowledged stays, once."""
+"""Acknowledged writes are applied exactly once despite kill -9 at any point of a request."""
 
 import os
 import random
@@ -26,7 +26,7 @@ WRITERS = 4
 
 
 class Load(threading.Thread):
-    """Writes to whichever node answers, and remembers what was acknowledged."""
+    """A thread that writes to random nodes and records the acknowledged writes."""
 
     def __init__(self, nodes: Pair, number: int) -> None:
         super().__init__()
@@ -85,11 +85,11 @@ def test_no_acknowledged_write_is_lost_to_kills(tmp_path: Path) -> None:
                     assert answer.content == body
 
 
-# Answers that are lost
+# Lost responses
 
 
 class Loser:
-    """Loses the first answer to each change, after the node was killed and started anew."""
+    """Drops the first response to each write, after killing and restarting the node."""
 
     def __init__(self, node: NodeProcess | None = None) -> None:
         self.node = node
@@ -207,7 +207,7 @@ def test_large_files_and_whole_folders_arrive_through_a_balancer_that_asks_each_
     assert {name: a.read(f"/folder/{name}") for name in files} == files
 
 
-# Uploads by chunks
+# Chunked uploads
 
 
 def cut(data: bytes) -> list[bytes]:
@@ -281,7 +281,7 @@ def test_a_crash_takes_at_most_what_was_not_to_be_kept_yet(node: NodeProcess) ->
 
 
 def kill_while_sending(node: NodeProcess, bearer: str | None, body: bytes) -> None:
-    """Kill the node when it has half of a batch."""
+    """Kill the node when half of a batch has been sent."""
     half = threading.Event()
 
     def pieces() -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""Links between real nodes: settled, limited, filtered, removed, in a chain, and on request."""
+"""Peer connections between real nodes: limits, filters, removal, chains and manual sync."""
 
 import os
 import signal
@@ -45,7 +45,7 @@ def test_a_write_is_on_the_other_node_in_a_few_milliseconds(nodes: Pair) -> None
         a.put("/latency", body)
         return seconds_until(lambda: b.read("/latency") == body)
 
-    # Each takes a few ms on a machine that has nothing else to do; on a busy one, some do.
+    # Replication takes a few ms on an idle machine. On a busy one, only some attempts are as fast.
     for _ in range(3):
         wait_until(lambda: seconds_on_the_way() < 0.1)
 
@@ -117,7 +117,7 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         assert a.get("/sync/status")["seq"] == seq + 1
 
 
-# Filters hold both ways
+# Filters apply in both directions
 
 
 PUBLIC = ["/public/**"]
@@ -136,7 +136,7 @@ def test_an_edge_that_is_linked_with_a_filter_never_gets_what_that_leaves_out(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     port = free_port()
-    # The edge is not there yet, so nobody knows its node id.
+    # The edge node has not started yet, so its node id is unknown.
     terms = {"address": f"http://127.0.0.1:{port}", "label": "CDN Edge", "sync_paths": PUBLIC}
     origin.told("POST", "/sync/peers", json=terms)
     with origin.admit(tmp_path / "edge", port=port) as edge:
@@ -200,7 +200,7 @@ def test_a_folder_that_turns_between_them_keeps_what_only_one_has_and_carries_ed
         assert origin.read("/private/b") == b"edited"
 
 
-# What the settings of a node say about all its links
+# Node settings that apply to all peer connections
 
 
 def test_a_link_has_the_terms_of_the_node_until_it_gets_its_own(tmp_path: Path) -> None:
@@ -238,7 +238,7 @@ def test_a_node_told_so_exchanges_files_only_on_request_but_keys_at_once(tmp_pat
         b.put("/ours", b"2")
         made = a.post("/auth/keys", rules=[{"/**": "-r--l---"}])
         wait_until(lambda: b.ask("GET", "/files/", made["key"]).status_code == 200)
-        time.sleep(2.5)  # two intervals, in which nothing may come
+        time.sleep(2.5)  # two sync intervals, in which no file may arrive
         a.told("DELETE", f"/auth/keys/{made['key_id']}")
         wait_until(lambda: b.ask("GET", "/files/", made["key"]).status_code == 401)
         assert b.read("/theirs") is a.read("/ours") is None

@@ -1,4 +1,4 @@
-"""A name is the same name in every locale: from a terminal, cron, ssh or a service."""
+"""File names are the same in every locale: from a terminal, cron, ssh or a service."""
 
 import os
 import subprocess
@@ -25,7 +25,7 @@ def western(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 def node(
     tmp_path_factory: pytest.TempPathFactory, western: dict[str, str]
 ) -> Iterator[NodeProcess]:
-    """A service on a machine with such a locale, in a folder with such a name."""
+    """A node that runs in a Latin-1 locale, in a folder whose name that locale cannot encode."""
     with NodeProcess(tmp_path_factory.mktemp("node") / "Büro €", **western) as node:
         yield node
 

@@ -1,4 +1,4 @@
-"""Members that are removed, leave or come back: nothing is lost, and nothing deleted returns."""
+"""Removing, leaving and rejoining a cluster loses no file and resurrects no deleted one."""
 
 import os
 import shutil
@@ -74,7 +74,7 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     assert (removed.status_code, removed.json()["removed_at"] > 0) == (200, True)
     again = a.ask("DELETE", f"/sync/members/{c.node_id}")
     assert again.json()["removed_at"] == removed.json()["removed_at"]
-    # Without it nothing holds the grave back; the link is gone on the other nodes, too.
+    # The removed node no longer delays tombstone expiry. The other nodes disconnect from it too.
     wait_until(lambda: trash(a) == trash(b) == [])
     wait_until(lambda: is_active(a) and b.members()[c.node_id]["removed_at"])
     c.start()
@@ -112,7 +112,7 @@ def test_another_node_lists_the_members_and_removes_none(node: NodeProcess) -> N
     assert node.ask("DELETE", "/sync/members/x").status_code == 400
 
 
-# Who is shut out keeps its files
+# A removed node keeps its files
 
 
 def try_put(node: NodeProcess, path: str) -> httpx.Response:
@@ -137,7 +137,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
             assert (ready.status_code, "removed" in ready.text) == (503, True)
             assert b.get("/system/health")["status"] == "unhealthy"
             assert b.read("/docs/plan") == b"/docs/plan"
-            # Nobody has to say it again after a start.
+            # The node remembers its removal across a restart.
             b.restart()
         b.stop()
         old = b.node_id
@@ -192,13 +192,13 @@ def test_who_removes_the_last_writer_is_told_and_nobody_keeps_changes_to_himself
         name = str(writer.node_id)
         asked = run("cluster", "remove", name, *here, code=2).stderr.decode()
         assert "last node that may change /photos/**" in asked
-        # It is away, and may come back.
+        # The writer is only offline, and may come back.
         writer.stop()
         c.put("/photos/kept-here")
         removed = run("cluster", "remove", name, "--yes", "--json", *here)
         assert told(removed)["removed_at"]
         assert b"/photos/**" in removed.stderr
-        # What was written before it heard of that changes nothing when it is written again.
+        # Use a new path each time: repeating a write from before the removal would change nothing.
         tries = count()
         wait_until(lambda: try_put(c, f"/photos/try{next(tries)}").status_code == 403)
         error = try_put(c, "/photos/b").json()["error"]
@@ -236,14 +236,14 @@ def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None
         b.start()
         assert b.peers() == []
         b.delete("/y")
-        # It waits for nobody whom it left.
+        # Tombstone expiry does not wait for the members of the former cluster.
         wait_until(lambda: not b.get("/files/deleted")["items"])
         assert b.get("/sync/members")["items"] == []
         wait_until(lambda: "another cluster" in str(a.peers()[0]["reason"]))
         aeorsync(*command_in(said, "cluster remove", URL=a.url), "--yes", "--key", a.key)
         assert a.members()[left]["removed_at"]
         assert (a.paths(), b.paths()) == ({"/x", "/y"}, {"/x"})
-        # To come back is to join another cluster.
+        # Rejoining counts as joining another cluster.
         b.stop()
         b.flags = (*flags, *a.joining)
         with pytest.raises(NodeFailedError) as caught:
@@ -251,7 +251,7 @@ def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None
         assert caught.value.code == Exit.WOULD_MERGE
         b.flags = (*b.flags, "--merge")
         b.start()
-        # What either deleted alone is there again.
+        # Files that only one side deleted are back.
         wait_until(
             lambda: is_active(a) and is_active(b) and a.paths() == b.paths() == {"/x", "/y"}
         )
@@ -262,7 +262,7 @@ def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None
 
 @contextmanager
 def tidied_up(folder: Path) -> Iterator[Pair]:
-    """Two nodes that were parted, have deleted different files, and are one cluster again."""
+    """Start two nodes that were separated, deleted different files, and merged again."""
     with pair(folder, *SOON) as (a, b):
         for name in ("both", "a-tidied", "b-tidied"):
             a.put(f"/{name}", name.encode())
@@ -296,7 +296,7 @@ def test_what_one_side_deleted_alone_is_deleted_only_if_somebody_says_so(
         assert a.get("/sync/conflicts")["items"] == []
 
 
-# Who leaves takes nothing that only it has
+# A leaving node hands over the data that only it has
 
 
 FILES = {f"/files/data/{number}": os.urandom(20_000) for number in range(10)}
@@ -312,7 +312,7 @@ def write(node: NodeProcess, copies: int) -> None:
 def test_what_only_one_node_had_is_on_others_when_it_may_be_switched_off(
     tmp_path: Path, run: Run
 ) -> None:
-    # Without garbage collection, which drops what others keep already before the node leaves.
+    # Disable garbage collection, which would drop data that others have before the node leaves.
     with mesh(tmp_path, "--gc-interval", "0") as (first, leaver, third):
         write(leaver, 1)
         leaver.told("PUT", _LEAVING)
@@ -382,7 +382,7 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
         asked = partial(c.ask, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
         wait_until(lambda: asked(content=b"x").is_success)
 
-        # They count again when the clusters become one, and a removal still holds.
+        # The old members count again when the clusters merge, and a removal still applies.
         a.restart(*SOON, *c.joining, "--merge")
         everybody = {a.node_id, b.node_id, c.node_id}
 

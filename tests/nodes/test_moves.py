@@ -1,4 +1,4 @@
-"""Nodes find each other: by one address, by SRV records, and again when addresses change."""
+"""Peer discovery by seed address and by SRV records, and after addresses change."""
 
 import http.server
 import json
@@ -37,7 +37,8 @@ def test_nodes_that_joined_in_a_chain_go_on_when_the_first_dies(tmp_path: Path) 
         a.kill()
         b.put("/after", b"1")
         wait_until(lambda: c.read("/after") == b"1")
-        # Who joins later hears of the dead one as well, and of those that it did not join.
+        # A node that joins later learns of the dead node too, and of those it did not join
+        # directly.
         d = stack.enter_context(c.admit(tmp_path / "d", *SOON))
         wait_until(lambda: is_active(d) and d.node_id in {one["node_id"] for one in b.peers()})
         a.start()
@@ -70,7 +71,7 @@ def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_pat
         server.fails = True
         wait_until(lambda: srv(c)["error"])
         assert a.url in srv(c)["addresses"]
-        # The record of one node goes, and that of another comes.
+        # One node's record is replaced by another's.
         server.records, server.fails = [f"0 0 {b.port} 127.0.0.1."], False
         wait_until(lambda: {one["node_id"] for one in c.peers()} == {a.node_id, b.node_id})
         assert srv(c)["error"] is None
@@ -111,7 +112,7 @@ def test_one_living_seed_of_several_is_enough(tmp_path: Path) -> None:
 
 
 SOON_S = 20.0
-"""A few seconds, on a machine that has nothing else to do."""
+"""It takes a few seconds on an idle machine."""
 
 Nodes = list[NodeProcess]
 
@@ -127,7 +128,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 
 
 def start(*nodes: NodeProcess) -> None:
-    """Start them all at once, so that none finds another there."""
+    """Start all nodes concurrently, so that none finds another already running."""
     for node in nodes:
         node.launch()
     for node in nodes:
@@ -172,7 +173,7 @@ def test_all_that_move_at_once_find_each_other_by_their_settings(nodes: Nodes) -
         node.stop()
         node.port = free_port()
     for node in nodes:
-        # The same line for all, as from one template: each is in it itself.
+        # All nodes get the same list, as from one template, so each list includes the node itself.
         node.flags = ("--peers", ",".join(other.url for other in nodes))
     start(*nodes)
     wait_until(lambda: is_linked(*nodes), SOON_S)
