@@ -42,7 +42,7 @@ def age(folder: FolderProcess) -> None:
     place.folder.rename(places.new(folder.root, note.url, note.path).folder)
 
 
-def test_who_works_through_two_nodes_by_turns_has_no_conflict_with_themselves(
+def test_alternating_between_two_nodes_causes_no_conflict_with_own_edits(
     nodes: Pair, folder: FolderProcess
 ) -> None:
     for name in ("edited", "moved", "deleted"):
@@ -60,7 +60,7 @@ def test_who_works_through_two_nodes_by_turns_has_no_conflict_with_themselves(
     assert [one["state"] for one in status["folders"]] == ["in-sync"]
 
 
-def test_a_node_that_lags_is_waited_for(tmp_path: Path) -> None:
+def test_sync_waits_for_a_lagging_node(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         folder = FolderProcess(tmp_path, "docs", "", a.key or "")
         (folder.root / "edited").write_text("1")
@@ -85,7 +85,7 @@ def test_a_node_that_lags_is_waited_for(tmp_path: Path) -> None:
             assert (folder.root / "edited").read_text() == "3"
 
 
-def test_a_ledger_from_before_clusters_had_names_is_known_at_another_address(
+def test_ledger_without_a_cluster_name_is_recognized_at_another_address(
     nodes: Pair, folder: FolderProcess
 ) -> None:
     (folder.root / "edited").write_text("1")
@@ -99,7 +99,7 @@ def test_a_ledger_from_before_clusters_had_names_is_known_at_another_address(
     assert {path.name for path in folder.root.iterdir()} == {"edited"}
 
 
-def test_what_an_older_version_agreed_on_meanwhile_is_known(
+def test_synced_state_recorded_by_an_older_release_in_between_is_used(
     nodes: Pair, folder: FolderProcess, tmp_path: Path
 ) -> None:
     (folder.root / "edited").write_text("1")
@@ -118,7 +118,7 @@ def test_what_an_older_version_agreed_on_meanwhile_is_known(
     assert len(FolderRegistry(folder.state / "aeorsync").all()) == 1
 
 
-def test_an_address_that_was_mistyped_is_forgotten_with_the_first_pass_at_the_right_one(
+def test_mistyped_address_is_forgotten_after_a_pass_at_the_right_address(
     nodes: Pair, folder: FolderProcess
 ) -> None:
     sync(folder, f"http://127.0.0.1:{free_port()}", 10)
@@ -128,7 +128,7 @@ def test_an_address_that_was_mistyped_is_forgotten_with_the_first_pass_at_the_ri
     assert (done.returncode, len(json.loads(done.stdout)["folders"])) == (0, 1)
 
 
-def test_two_processes_on_one_folder_exclude_each_other_by_any_address(
+def test_two_processes_cannot_sync_one_folder_even_at_different_addresses(
     nodes: Pair, folder: FolderProcess
 ) -> None:
     sync(folder, nodes[0].url)
@@ -138,7 +138,7 @@ def test_two_processes_on_one_folder_exclude_each_other_by_any_address(
     assert folder.stop() == 0
 
 
-def test_one_keeps_the_file_and_the_other_its_copy_while_their_nodes_are_apart(
+def test_deleting_file_and_conflict_copy_on_partitioned_nodes_keeps_both_versions(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b):
