@@ -71,7 +71,7 @@ def joined(folder: Path) -> Iterator[Two]:
         yield Two(ours, theirs)
 
 
-def test_what_happens_on_either_happens_on_the_other(two: Two) -> None:
+def test_edits_deletions_and_moves_replicate_in_both_directions(two: Two) -> None:
     two.put("/do/edited.txt", b"1")
     two.put("/do/deleted.txt", b"1")
     two.put("/do/moved.txt", b"moved by us")
@@ -95,7 +95,7 @@ def test_what_happens_on_either_happens_on_the_other(two: Two) -> None:
     assert two.conflicts() == []
 
 
-def test_what_our_link_leaves_out_is_not_told_until_it_is_let_pass(tmp_path: Path) -> None:
+def test_filtered_paths_are_withheld_from_aeordb_until_the_filter_is_lifted(tmp_path: Path) -> None:
     with joined(tmp_path) as two:
         [link] = two.ours.get("/sync/peers")["items"]
 
@@ -116,7 +116,7 @@ def test_what_our_link_leaves_out_is_not_told_until_it_is_let_pass(tmp_path: Pat
         two.exchange_until(lambda: two.theirs.read("/private/b"))
 
 
-def test_links_arrive_and_ours_stay_as_they_are(two: Two) -> None:
+def test_symlinks_replicate_and_our_relative_targets_stay_unchanged(two: Two) -> None:
     two.ours.told("PUT", "/links/l/ours", json={"target": "file.txt"})
     two.ours.told("PUT", "/links/l/becomes", json={"target": "file.txt"})
     two.theirs.link("/l/theirs", "/l/file.txt")
@@ -132,7 +132,7 @@ def test_links_arrive_and_ours_stay_as_they_are(two: Two) -> None:
     assert two.theirs.target("/l/ours") is two.theirs.target("/l/theirs") is None
 
 
-def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
+def test_large_files_are_transferred_once_and_their_chunks_are_reused(two: Two) -> None:
     ours, theirs = noise(1_000_000, 1), noise(1_000_000, 2)
     two.put("/large/ours", ours)
     two.theirs.put("/large/theirs", theirs)
@@ -155,7 +155,7 @@ def test_large_files_cross_once_and_are_known_again(two: Two) -> None:
     assert two.read("/large/theirs") == edited
 
 
-def test_edits_on_both_sides_are_kept_and_what_is_decided_arrives(two: Two) -> None:
+def test_concurrent_edits_are_both_kept_and_the_resolution_replicates(two: Two) -> None:
     two.put("/c/both.txt", b"base")
     two.settle()
     two.theirs.put("/c/both.txt", b"theirs")
@@ -174,7 +174,7 @@ def test_edits_on_both_sides_are_kept_and_what_is_decided_arrives(two: Two) -> N
     assert two.conflicts() == []
 
 
-def test_what_is_its_own_never_comes_here_and_ours_never_goes_there(two: Two) -> None:
+def test_internal_files_are_not_replicated_in_either_direction(two: Two) -> None:
     two.theirs.put("/docs/.aeordb-indexes/name.idx", b"index")
     two.theirs.put("/docs/.aeordb-logs/log", b"log")
     two.theirs.put("/.aeordb-conflicts/docs/a/.meta", b"{}")
@@ -192,7 +192,7 @@ def test_what_is_its_own_never_comes_here_and_ours_never_goes_there(two: Two) ->
     assert theirs == set()
 
 
-def test_wrong_bytes_are_refused_and_the_rest_goes_on(two: Two) -> None:
+def test_corrupt_chunk_is_rejected_and_other_files_still_sync(two: Two) -> None:
     two.theirs.put("/bad/spoiled", b"the right bytes")
     (name,) = two.theirs.tree["/bad/spoiled"][1][0]
     two.theirs.spoiled[name] = b"the wrong bytes"
@@ -206,7 +206,7 @@ def test_wrong_bytes_are_refused_and_the_rest_goes_on(two: Two) -> None:
     assert two.read("/bad/spoiled") == b"the right bytes"
 
 
-def test_bad_paths_are_told_and_the_rest_goes_on(two: Two) -> None:
+def test_invalid_paths_are_reported_and_other_files_still_sync(two: Two) -> None:
     for path in ("/bad/../escape", "/bad//double", "/bad/nul\0", "/" + "x" * 300):
         two.theirs.put(path, b"bad")
     two.theirs.put("/bad/good", b"good")
@@ -218,7 +218,7 @@ def test_bad_paths_are_told_and_the_rest_goes_on(two: Two) -> None:
     two.settle()
 
 
-def test_a_cursor_it_does_not_know_any_more_loses_no_deletion(two: Two) -> None:
+def test_expired_aeordb_cursor_loses_no_deletion(two: Two) -> None:
     for name in ("kept", "deleted", "edited"):
         two.theirs.put(f"/gc/{name}", b"1")
     two.settle()
@@ -236,7 +236,7 @@ def test_a_cursor_it_does_not_know_any_more_loses_no_deletion(two: Two) -> None:
     assert two.conflicts() == []
 
 
-def test_one_that_lost_its_data_gets_it_again(tmp_path: Path) -> None:
+def test_aeordb_node_that_lost_its_data_gets_it_back(tmp_path: Path) -> None:
     with joined(tmp_path) as two:
         two.theirs.put("/a", b"theirs")
         two.put("/b", b"ours")
@@ -248,7 +248,7 @@ def test_one_that_lost_its_data_gets_it_again(tmp_path: Path) -> None:
         assert two.theirs.files() == {"/a": b"theirs", "/b": b"ours"}
 
 
-def test_killed_in_the_middle_of_a_pull_it_goes_on(tmp_path: Path) -> None:
+def test_pull_resumes_after_the_node_is_killed(tmp_path: Path) -> None:
     with joined(tmp_path) as two:
         two.put("/shared", b"shared")
         two.settle()
@@ -270,7 +270,7 @@ def test_killed_in_the_middle_of_a_pull_it_goes_on(tmp_path: Path) -> None:
         assert two.seq() == seq
 
 
-def test_ours_joins_theirs(tmp_path: Path) -> None:
+def test_our_node_joins_an_aeordb_node(tmp_path: Path) -> None:
     with serving(AeorDB(node_id=(1 << 64) - 1)) as theirs:
         theirs.put("/hello", b"from AeorDB")
         flags = ("--join", theirs.url, "--join-token", theirs.key)
@@ -288,7 +288,7 @@ def test_ours_joins_theirs(tmp_path: Path) -> None:
             await_links(ours)
 
 
-def test_a_clock_that_is_far_off_keeps_it_waiting(tmp_path: Path) -> None:
+def test_large_clock_skew_keeps_the_peer_in_its_honeymoon(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as ours, serving(AeorDB(skew_ms=90_000)) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
         wait_until(lambda: ours.peers()[0]["state"] == "honeymoon")
