@@ -67,7 +67,7 @@ def collect_often(node: NodeProcess) -> int:
     return collected
 
 
-def test_uploads_and_reads_go_on_while_garbage_is_collected(tmp_path: Path) -> None:
+def test_uploads_and_reads_continue_during_garbage_collection(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--keep-versions", "0") as node:
         users = Users(node)
         threads = [threading.Thread(target=users.write, args=(who,)) for who in range(2)]
