@@ -25,7 +25,7 @@ def another_time(node: NodeProcess, seconds: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("days", [40, -40])
-def test_what_was_saved_while_a_clock_was_wrong_reaches_everybody(
+def test_changes_made_while_a_clock_was_wrong_reach_all_nodes(
     tmp_path: Path, days: int
 ) -> None:
     with pair(tmp_path) as (a, b):
@@ -44,7 +44,7 @@ def test_what_was_saved_while_a_clock_was_wrong_reaches_everybody(
         assert b.get("/sync/conflicts")["items"] == []
 
 
-def test_what_a_clock_far_ahead_takes_for_old_is_not_thrown_away(tmp_path: Path) -> None:
+def test_clock_far_ahead_does_not_expire_keys_or_snapshots(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
         made = node.ask("POST", "/auth/keys", json={"label": "guest", "expires_in_days": 7})
         key = made.raise_for_status().json()
@@ -58,7 +58,7 @@ def test_what_a_clock_far_ahead_takes_for_old_is_not_thrown_away(tmp_path: Path)
         assert "mine" in node.ask("GET", "/versions/snapshots").text
 
 
-def test_a_root_key_that_was_made_before_the_time_was_set_is_good_afterwards(
+def test_root_key_created_before_the_clock_was_set_stays_valid(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "node", **skewed(-56 * 365 * DAY)) as node:
