@@ -134,7 +134,7 @@ CONVERSATIONS = [
 
 
 @pytest.mark.parametrize(("said", "answer"), CONVERSATIONS)
-def test_a_conversation_is_as_dnsplane_holds_it(
+def test_responses_match_the_dnsplane_protocol(
     node: NodeProcess, said: bytes, answer: bytes
 ) -> None:
     client = Client(port_of(node), said)
@@ -150,7 +150,7 @@ def test_a_conversation_is_as_dnsplane_holds_it(
         frame('{"type":"records_full","node_id":"n","seq":"1"}'),
     ],
 )
-def test_a_bad_frame_ends_its_connection_and_no_other(node: NodeProcess, bad: bytes) -> None:
+def test_bad_frame_closes_only_its_own_connection(node: NodeProcess, bad: bytes) -> None:
     other, client = let_in(port_of(node)), let_in(port_of(node))
     assert client.ask(bad)["type"] == "error"
     assert client.rest() == b""
@@ -187,7 +187,7 @@ def test_records_are_files_and_come_back_as_they_were_sent(tmp_path: Path) -> No
         assert int(str(pull(port)["seq"])) > int(str(first["seq"]))
 
 
-def test_an_administrator_changes_settings_at_once_and_for_good(tmp_path: Path) -> None:
+def test_admin_settings_apply_immediately_and_survive_a_restart(tmp_path: Path) -> None:
     with start(tmp_path / "a") as node:
         port = port_of(node)
         client = let_in(port)
@@ -217,7 +217,7 @@ def test_an_administrator_changes_settings_at_once_and_for_good(tmp_path: Path) 
         let_in(port)
 
 
-def test_a_new_sync_interval_reaches_the_links_of_a_running_node(tmp_path: Path) -> None:
+def test_new_sync_interval_applies_to_the_peer_connections_of_a_running_node(tmp_path: Path) -> None:
     with linked(tmp_path) as (node, _):
 
         def pulls() -> int:
@@ -231,7 +231,7 @@ def test_a_new_sync_interval_reaches_the_links_of_a_running_node(tmp_path: Path)
         wait_until(lambda: pulls() >= before + 3, 15)
 
 
-def test_nodes_of_dnsplane_are_never_called_and_those_of_the_cluster_are_linked(
+def test_cluster_peers_setting_connects_to_members_but_never_to_dnsplane_nodes(
     tmp_path: Path,
 ) -> None:
     with (
@@ -250,7 +250,7 @@ def test_nodes_of_dnsplane_are_never_called_and_those_of_the_cluster_are_linked(
             dnsplane.accept()
 
 
-def test_without_a_token_nobody_gets_in_and_the_log_says_so(tmp_path: Path) -> None:
+def test_without_a_token_all_clients_are_rejected_and_the_log_says_why(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--cluster-port", str(free_port())) as node:
         refusal = frame('{"type":"auth_fail","message":"unauthorized"}')
         assert Client(port_of(node), frame('{"type":"auth","token":""}')).rest() == refusal
