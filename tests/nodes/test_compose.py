@@ -23,7 +23,7 @@ def test_each_variable_is_a_setting() -> None:
         assert set(re.findall(r"AEORSYNC_\w+", service["healthcheck"]["test"])) <= known
 
 
-def test_each_node_is_reached_at_the_port_that_the_others_know() -> None:
+def test_each_node_listens_on_the_port_that_its_peers_are_given() -> None:
     for name, service in SERVICES.items():
         environment = service["environment"]
         port = environment["AEORSYNC_PORT"]
@@ -32,7 +32,7 @@ def test_each_node_is_reached_at_the_port_that_the_others_know() -> None:
         assert service["ports"] == [f"127.0.0.1:{port}:{port}"]
 
 
-def test_what_the_image_is_made_of_is_there() -> None:
+def test_all_files_that_the_containerfile_copies_exist() -> None:
     text = (ROOT / "Containerfile").read_text()
     copied = [
         name
@@ -43,7 +43,7 @@ def test_what_the_image_is_made_of_is_there() -> None:
     assert [name for name in copied if "[" not in name and not (ROOT / name).exists()] == []
 
 
-def test_nodes_that_start_at_once_are_one_cluster_also_after_a_restart(tmp_path: Path) -> None:
+def test_nodes_started_concurrently_form_one_cluster_that_survives_a_restart(tmp_path: Path) -> None:
     ports = {name: free_port() for name in SERVICES}
 
     def start(name: str) -> NodeProcess:
