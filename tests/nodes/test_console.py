@@ -49,7 +49,7 @@ def test_a_browser_finds_the_console_signs_in_works_and_signs_out(node: NodeProc
         assert client.get("/files/a.txt").status_code == 401
 
 
-def test_a_stream_of_events_ends_when_somebody_signs_out(node: NodeProcess) -> None:
+def test_event_stream_ends_on_sign_out(node: NodeProcess) -> None:
     with browser(node) as client:
         sign_in(node, client)
         with client.stream("GET", "/system/events") as events:
@@ -59,7 +59,7 @@ def test_a_stream_of_events_ends_when_somebody_signs_out(node: NodeProcess) -> N
             list(lines)  # ends
 
 
-def test_over_tls_and_behind_a_trusted_proxy_the_cookie_is_kept_to_tls(tmp_path: Path) -> None:
+def test_cookie_is_secure_over_tls_and_behind_a_trusted_proxy(tmp_path: Path) -> None:
     flags = Authority(tmp_path, "ours").issue("127.0.0.1")
     with NodeProcess(tmp_path / "a", *flags) as node:
         node.trust.check_hostname = False
@@ -79,7 +79,7 @@ def test_over_tls_and_behind_a_trusted_proxy_the_cookie_is_kept_to_tls(tmp_path:
         assert told.json()["node_url"] == "https://files.example"
 
 
-def test_without_auth_the_console_works_from_this_machine_alone(tmp_path: Path) -> None:
+def test_without_auth_the_console_works_only_from_the_local_machine(tmp_path: Path) -> None:
     flags = ("--auth", "disabled", "--advertise-url", "http://a.example")
     with NodeProcess(tmp_path / "a", *flags) as node, browser(node) as client:
         told = client.get("/console/session").json()
@@ -133,7 +133,7 @@ def test_the_command_prints_a_link_that_signs_in_once(node: NodeProcess) -> None
     assert code_of(link) not in node.log
 
 
-def test_the_command_opens_a_browser_where_there_is_a_screen(
+def test_the_command_opens_a_browser_only_if_there_is_a_display(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     opener, opened = tmp_path / "xdg-open", tmp_path / "opened"
@@ -149,7 +149,7 @@ def test_the_command_opens_a_browser_where_there_is_a_screen(
     assert opened.read_text().strip() == shown.stdout.splitlines()[0]
 
 
-def test_a_person_who_starts_a_node_gets_a_link_and_no_key_on_the_screen(tmp_path: Path) -> None:
+def test_start_on_a_terminal_shows_a_sign_in_link_but_not_the_root_key(tmp_path: Path) -> None:
     port = free_port()
     command = start_command(tmp_path / "a", port=port)
     screen, terminal = pty.openpty()
@@ -173,7 +173,7 @@ def test_a_person_who_starts_a_node_gets_a_link_and_no_key_on_the_screen(tmp_pat
     assert code not in (tmp_path / "log").read_text()
 
 
-def test_programs_that_start_a_node_are_told_the_key_and_no_link(tmp_path: Path) -> None:
+def test_start_with_json_output_prints_the_root_key_but_no_sign_in_link(tmp_path: Path) -> None:
     command = start_command(tmp_path / "a", "--log-format", "json")
     with (tmp_path / "log").open("wb") as log:
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
