@@ -57,7 +57,7 @@ def desktop(node: NodeProcess, tmp_path: Path) -> Iterator[Make]:
         yield make
 
 
-def test_two_folders_become_equal_pass_by_pass(desktop: Make) -> None:
+def test_two_folders_converge_over_several_passes(desktop: Make) -> None:
     a, b = desktop("a"), desktop("b")
     assert a.is_reachable()
     for name in NAMES:
@@ -77,7 +77,7 @@ def test_two_folders_become_equal_pass_by_pass(desktop: Make) -> None:
     assert a.seen.calls[sent:] == [("POST", "/sync/diff"), ("PUT", "/links/link")]
 
 
-def test_a_token_is_had_for_the_key_and_where_not_the_key_will_do(desktop: Make) -> None:
+def test_key_is_exchanged_for_a_token_and_also_works_as_the_bearer_itself(desktop: Make) -> None:
     a = desktop("a")
     assert not a.bearer.startswith("aeor_k_")
     raw = desktop("b")
@@ -89,7 +89,7 @@ def test_a_token_is_had_for_the_key_and_where_not_the_key_will_do(desktop: Make)
     assert raw.seen.failures == []
 
 
-def test_changes_moves_and_deletions_travel(node: NodeProcess, desktop: Make) -> None:
+def test_edits_moves_and_deletions_are_synced(node: NodeProcess, desktop: Make) -> None:
     a, b = desktop("a"), desktop("b")
     for name in ("stay", "edit", "move", "gone"):
         write(a.folder, name, name.encode())
@@ -111,7 +111,7 @@ def test_changes_moves_and_deletions_travel(node: NodeProcess, desktop: Make) ->
     assert a.seen.failures == b.seen.failures == []
 
 
-def test_what_one_writes_the_other_has_a_moment_later(desktop: Make) -> None:
+def test_running_clients_receive_each_others_changes_promptly(desktop: Make) -> None:
     with desktop("a") as a, desktop("b") as b:
         wait_until(lambda: a.seen.connects and b.seen.connects)
         write(a.folder, "live.txt", b"one")
@@ -132,7 +132,7 @@ def test_what_one_writes_the_other_has_a_moment_later(desktop: Make) -> None:
         assert a.seen.failures == b.seen.failures == []
 
 
-def test_it_comes_back_after_the_server_was_away(node: NodeProcess, desktop: Make) -> None:
+def test_client_reconnects_after_a_server_restart(node: NodeProcess, desktop: Make) -> None:
     with desktop("a") as a, desktop("b") as b:
         wait_until(lambda: a.seen.connects and b.seen.connects)
         before = b.seen.connects
@@ -143,7 +143,7 @@ def test_it_comes_back_after_the_server_was_away(node: NodeProcess, desktop: Mak
         wait_until(lambda: tree(b.folder).get("after.txt") == b"1")
 
 
-def test_a_key_with_rules_syncs_what_it_may_and_nothing_else(
+def test_key_with_rules_syncs_only_the_permitted_paths(
     node: NodeProcess, desktop: Make
 ) -> None:
     for path in ("/docs/a", "/docs/secret/b", "/other/c"):
