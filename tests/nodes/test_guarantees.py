@@ -18,7 +18,7 @@ STRONG = {"X-Consistency": "strong", "X-Ack-Timeout": "60"}
 QUORUM = {"X-Consistency": "quorum", "X-Ack-Timeout": "30"}
 
 
-def test_a_quorum_write_outlives_the_node_that_took_it_while_another_one_is_frozen(
+def test_quorum_write_survives_a_kill_of_its_node_while_another_node_is_frozen(
     tmp_path: Path,
 ) -> None:
     with mesh(tmp_path) as (a, b, c):
@@ -34,7 +34,7 @@ def test_a_quorum_write_outlives_the_node_that_took_it_while_another_one_is_froz
         assert c.read("/kept") == b"kept"
 
 
-def test_a_holder_put_back_to_an_older_copy_makes_up_no_majority(tmp_path: Path) -> None:
+def test_node_restored_from_an_older_backup_does_not_count_toward_a_quorum(tmp_path: Path) -> None:
     with mesh(tmp_path) as (a, b, c):
         old = {"content": b"old", "headers": STRONG}
         wait_until(lambda: a.ask("PUT", "/files/f", **old).status_code in {200, 201})
@@ -54,7 +54,7 @@ def test_a_holder_put_back_to_an_older_copy_makes_up_no_majority(tmp_path: Path)
         assert c.read("/f") == b"new"
 
 
-def test_a_backup_that_is_all_that_is_left_votes_once_the_others_are_removed(
+def test_sole_restored_node_has_a_quorum_once_the_other_members_are_removed(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b), a.client() as client:
@@ -68,7 +68,7 @@ def test_a_backup_that_is_all_that_is_left_votes_once_the_others_are_removed(
         assert client.put("/files/next", headers=QUORUM).status_code == 201
 
 
-def test_what_a_majority_acknowledged_survives_all_cuts(tmp_path: Path) -> None:
+def test_writes_acknowledged_by_a_majority_survive_network_partitions(tmp_path: Path) -> None:
     notes = Notes()
     with ExitStack() as stack:
         try:
