@@ -53,7 +53,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
 
 
 @pytest.mark.parametrize("gives_up", [False, True], ids=["space is freed", "history is given up"])
-def test_cluster_leave_fails_while_the_other_node_has_no_room_for_the_history(
+def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
     tmp_path: Path, run: Run, *, gives_up: bool
 ) -> None:
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(tmp_path / "old", *SOON) as old:
@@ -100,7 +100,7 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         assert node.get("/sync/status")["old_versions"] is None
 
 
-def test_a_node_that_backups_have_filled_restores_deletes_and_takes_the_advised_policy(
+def test_node_filled_by_backups_still_allows_restore_delete_and_the_advised_policy(
     tmp_path: Path, run: Run
 ) -> None:
     paths = [f"/backups/{number}" for number in range(12)]
