@@ -113,7 +113,7 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
     assert client.get("/files/hidden").status_code == 404
 
 
-def test_what_was_done_is_not_answered_as_refused(node: NodeProcess, client: httpx.Client) -> None:
+def test_applied_write_is_not_reported_as_rejected(node: NodeProcess, client: httpx.Client) -> None:
     answer = say(node, head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
     time.sleep(0.2)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200
@@ -241,7 +241,7 @@ def test_chunks_are_not_asked_for_in_endless_lists(
         assert status_of(say(node, too_long)) == 413, kind
 
 
-def test_a_path_too_long_is_not_made_by_moving_or_copying(client: httpx.Client) -> None:
+def test_move_and_copy_cannot_create_a_path_that_is_too_long(client: httpx.Client) -> None:
     tail = "/".join(["x" * 200] * 15)
     folder = "/" + "/".join(["y" * 200] * 15)
     assert client.put(f"/files/long/{tail}", content=b"1").status_code == 201
@@ -254,7 +254,7 @@ def test_a_path_too_long_is_not_made_by_moving_or_copying(client: httpx.Client) 
     assert client.get(f"/files/long/{tail}").content == b"1"
 
 
-def test_of_many_who_create_or_change_one_file_one_wins(node: NodeProcess) -> None:
+def test_exactly_one_of_many_concurrent_conditional_writes_succeeds(node: NodeProcess) -> None:
     async def together(kind: str, **headers: str) -> Counter[int]:
         async with httpx.AsyncClient(base_url=node.url, timeout=30, verify=node.trust) as client:
             client.headers["Authorization"] = f"Bearer {node.key}"
@@ -273,7 +273,7 @@ def test_of_many_who_create_or_change_one_file_one_wins(node: NodeProcess) -> No
     assert node.ask("GET", "/sync/conflicts/one").status_code == 404
 
 
-def test_a_storm_of_moves_and_deletes_leaves_a_sound_tree(node: NodeProcess) -> None:
+def test_concurrent_moves_and_deletes_leave_a_consistent_tree(node: NodeProcess) -> None:
     chance = random.Random(1)
     paths = ["/s", "/s/a", "/s/b", "/s/a/x", "/s/b/x", "/s/q", "/s/q/z"]
 
@@ -307,7 +307,7 @@ def test_a_storm_of_moves_and_deletes_leaves_a_sound_tree(node: NodeProcess) -> 
         assert not any(other.startswith(f"{path}/") for other in files)
 
 
-def test_clients_that_cling_cost_the_others_nothing(
+def test_clients_that_hold_connections_open_do_not_affect_others(
     node: NodeProcess, client: httpx.Client
 ) -> None:
     clinging = [head(node, "GET /system/events"), head(node, "GET /sync/events")] * 200
@@ -341,7 +341,7 @@ def sockets_of(node: NodeProcess) -> set[str]:
     return {target for target in targets if target.startswith("socket:")}
 
 
-def test_uploads_that_only_begin_take_only_what_came(
+def test_stalled_uploads_use_memory_only_for_the_bytes_received(
     node: NodeProcess, client: httpx.Client
 ) -> None:
     before = memory_of(node)
@@ -355,13 +355,13 @@ def test_uploads_that_only_begin_take_only_what_came(
         assert memory_of(node) - before < 60 * MIB
 
 
-def test_a_head_without_end_is_cut_off(node: NodeProcess) -> None:
+def test_endless_request_header_is_cut_off(node: NodeProcess) -> None:
     before = memory_of(node)
     assert flood(node, b"GET /system/health HTTP/1.1\r\nX: ", b"a" * 65536, 16 * MIB) < 16 * MIB
     assert memory_of(node) - before < 60 * MIB
 
 
-def test_requests_without_end_wait_until_the_answers_are_read(tmp_path: Path) -> None:
+def test_endless_pipelined_requests_wait_until_the_responses_are_read(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
         before = memory_of(node)
         sent = flood(node, b"", b"GET /files/f HTTP/1.1\r\nHost: x\r\n\r\n" * 2000, 32 * MIB)
