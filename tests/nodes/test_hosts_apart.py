@@ -31,7 +31,7 @@ def test_a_link_local_address_keeps_its_scope_in_every_event_loop(
             assert run(ask()) == node.node_id
 
 
-def test_a_node_whose_host_gets_another_address_is_found_there(
+def test_node_is_found_at_the_new_address_of_its_host(
     tmp_path: Path, hosts: HostsApart
 ) -> None:
     with hosts.at_server():
@@ -58,7 +58,7 @@ SOON_S = 10.0
 longer in every attempt, while a busy machine delays only some: one quick attempt is enough."""
 
 
-def test_after_a_change_of_network_saved_files_and_news_travel_within_seconds(
+def test_uploads_and_downloads_resume_within_seconds_after_a_network_change(
     tmp_path: Path, hosts: HostsApart
 ) -> None:
     with hosts.at_server():
@@ -101,7 +101,7 @@ def test_after_a_change_of_network_saved_files_and_news_travel_within_seconds(
             wait_until(lambda: folder.note()["state"] == "offline")
 
 
-def test_a_peer_whose_wire_is_dead_is_away_and_is_pulled_from_when_it_is_back(
+def test_peer_behind_a_dead_connection_is_inactive_and_syncs_after_recovery(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "a") as a, Relay(a.port) as relay:
