@@ -35,7 +35,7 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder / "venv/bin/aeorsync"
 
 
-def test_an_installed_program_tells_the_version_that_was_built(program: Path) -> None:
+def test_installed_program_reports_the_version_that_was_built(program: Path) -> None:
     code = "from importlib.metadata import version; print('aeorsync', version('aeorsync'))"
     [built, told] = (
         subprocess.run(command, cwd="/", capture_output=True, check=True).stdout
@@ -62,7 +62,7 @@ def test_an_installed_node_serves_its_console(program: Path, tmp_path: Path) -> 
         assert process.wait(60) == 0
 
 
-def test_all_of_the_package_and_its_pages_for_man_are_installed(program: Path) -> None:
+def test_all_package_files_and_the_man_page_are_installed(program: Path) -> None:
     code = "import aeorsync; print(aeorsync.__path__[0])"
     done = subprocess.run(
         [program.with_name("python"), "-c", code], cwd="/", capture_output=True, check=True
