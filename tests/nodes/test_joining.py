@@ -40,7 +40,7 @@ def other(tmp_path: Path) -> Iterator[NodeProcess]:
         yield node
 
 
-def test_a_node_with_files_joins_another_cluster_only_when_somebody_agrees(
+def test_node_with_files_joins_another_cluster_only_with_merge(
     tmp_path: Path, other: NodeProcess
 ) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
@@ -69,7 +69,7 @@ def test_a_node_with_files_joins_another_cluster_only_when_somebody_agrees(
         a.restart(*SOON, *other.joining)
 
 
-def test_a_node_that_was_started_once_and_has_nothing_joins_at_once(
+def test_empty_node_joins_without_confirmation(
     tmp_path: Path, other: NodeProcess
 ) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
@@ -77,7 +77,7 @@ def test_a_node_that_was_started_once_and_has_nothing_joins_at_once(
         settle(a, other)
 
 
-def test_a_member_may_name_any_node_of_its_cluster_and_nobody_is_asked(tmp_path: Path) -> None:
+def test_member_may_join_any_node_of_its_own_cluster_without_confirmation(tmp_path: Path) -> None:
     with pair(tmp_path, *SOON) as (a, b), a.admit(tmp_path / "c", *SOON) as c:
         a.put("/x")
         wait_until(lambda: b.paths() == c.paths() == {"/x"})
@@ -89,7 +89,7 @@ def test_a_member_may_name_any_node_of_its_cluster_and_nobody_is_asked(tmp_path:
         assert c.paths() == {"/x"}
 
 
-def test_a_person_at_a_terminal_is_asked(tmp_path: Path, other: NodeProcess) -> None:
+def test_join_asks_for_confirmation_on_a_terminal(tmp_path: Path, other: NodeProcess) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
         a.put("/asked")
         a.stop()
@@ -147,7 +147,7 @@ def test_an_aeordb_node_is_another_cluster_until_it_is_joined(tmp_path: Path) ->
         a.start()
 
 
-def test_joining_again_is_not_needed_and_makes_no_second_peer_also_from_another_address(
+def test_joining_again_is_optional_and_adds_no_duplicate_peer_at_a_new_address(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b):
@@ -174,7 +174,7 @@ def join(node: NodeProcess, to: NodeProcess, **more: Any) -> httpx.Response:
     return node.ask("POST", "/sync/joining", json={"address": to.url, "key": to.key, **more})
 
 
-def test_a_node_joins_while_it_runs_or_stays_as_it_was(tmp_path: Path) -> None:
+def test_running_node_joins_or_is_left_unchanged(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
         a.put("/theirs")
         b.put("/ours")
@@ -201,7 +201,7 @@ def test_a_node_joins_while_it_runs_or_stays_as_it_was(tmp_path: Path) -> None:
         assert (again["is_restarting"], len(b.peers())) == (False, 1)
 
 
-def test_who_is_alone_takes_over_the_key_of_the_others(tmp_path: Path) -> None:
+def test_the_node_without_peers_adopts_the_signing_key_of_the_cluster(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a, NodeProcess(tmp_path / "b", *SOON) as b:
         order = {"address": a.url, "key": a.key}
         assert b.ask("POST", "/sync/joining", json=order).json()["is_restarting"]
@@ -226,7 +226,7 @@ class Forgetful(Relay):
             self.cut()
 
 
-def test_a_node_that_is_told_to_join_has_its_filter_though_its_answer_is_lost(
+def test_join_keeps_its_filter_even_if_the_response_is_lost(
     tmp_path: Path, other: NodeProcess
 ) -> None:
     with pair(tmp_path, *SOON) as (a, _), Forgetful(other.port) as wire:
@@ -257,7 +257,7 @@ def names(node: NodeProcess) -> dict[int, str | None]:
     return {node_id: one["name"] for node_id, one in node.members().items()}
 
 
-def test_a_node_is_called_like_its_host_until_somebody_names_it(tmp_path: Path) -> None:
+def test_node_name_defaults_to_host_and_port(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
         status = node.get("/sync/status")
         assert (status["name"], status["address"]) == (f"{socket.gethostname()}:{node.port}", None)
@@ -268,7 +268,7 @@ def test_a_node_is_called_like_its_host_until_somebody_names_it(tmp_path: Path) 
         assert (status["name"], status["address"]) == ("Zoë's NAS", "http://nas:1")
 
 
-def test_all_nodes_know_all_names_also_of_those_that_are_away(tmp_path: Path) -> None:
+def test_all_nodes_know_all_names_including_those_of_offline_nodes(tmp_path: Path) -> None:
     def link(node: NodeProcess) -> tuple[str, str | None]:
         peer = node.get("/sync/status")["peers"][0]
         return peer["name"], peer["label"]
@@ -285,7 +285,7 @@ def test_all_nodes_know_all_names_also_of_those_that_are_away(tmp_path: Path) ->
             wait_until(lambda: names(a)[b.node_id] == "bravo")
 
 
-def test_a_chosen_name_is_refused_while_its_node_is_there_and_never_at_a_restart(
+def test_duplicate_node_name_is_refused_on_join_but_gets_a_suffix_on_restart(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "a", *SOON, "--name", "nas") as a:
