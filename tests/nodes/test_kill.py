@@ -107,7 +107,7 @@ class Loser:
         return True
 
 
-def test_a_node_that_is_killed_before_it_answers_has_done_everything_once(
+def test_request_is_applied_once_if_the_node_is_killed_before_it_responds(
     node: NodeProcess,
 ) -> None:
     with Balancer([node.port]) as line, Client(line.url, node.key) as client:
@@ -135,7 +135,7 @@ def test_a_node_that_is_killed_before_it_answers_has_done_everything_once(
         assert client.read("/large") == large
 
 
-def test_a_lock_is_held_by_who_was_told_so_whenever_the_node_is_killed(node: NodeProcess) -> None:
+def test_conditional_writes_work_as_a_lock_whenever_the_node_is_killed(node: NodeProcess) -> None:
     stops = threading.Event()
 
     def kill() -> None:
@@ -161,7 +161,7 @@ def test_a_lock_is_held_by_who_was_told_so_whenever_the_node_is_killed(node: Nod
         assert list(client.list("/locks")) == []
 
 
-def test_another_node_is_told_what_the_first_one_did(nodes: Pair) -> None:
+def test_retry_at_another_node_does_not_repeat_the_change(nodes: Pair) -> None:
     a, b = nodes
     with Balancer([a.port, b.port]) as line, Client(line.url, a.key) as client:
         client.put("/file", b"x")
@@ -184,7 +184,7 @@ def test_another_node_is_told_what_the_first_one_did(nodes: Pair) -> None:
                     direct.put("/lock", b"mine", base="", on_conflict="refuse")
 
 
-def test_large_files_and_whole_folders_arrive_through_a_balancer_that_asks_each_node_in_turn(
+def test_large_files_and_folders_upload_through_a_round_robin_balancer(
     nodes: Pair, tmp_path: Path
 ) -> None:
     a, b = nodes
@@ -226,7 +226,7 @@ def scoped(node: NodeProcess) -> str:
     return str(node.post("/auth/keys", rules=[{"/team/**": "crudl---"}])["key"])
 
 
-def test_an_upload_goes_on_after_the_node_was_killed(node: NodeProcess) -> None:
+def test_upload_resumes_after_the_node_is_killed(node: NodeProcess) -> None:
     chunks = cut(os.urandom(6_000_000))
     key = scoped(node)
     for bearer, path in ((None, "/free/big"), (key, "/team/big")):
@@ -253,7 +253,7 @@ def test_an_upload_goes_on_after_the_node_was_killed(node: NodeProcess) -> None:
             assert again.json() == first
 
 
-def test_a_crash_takes_at_most_what_was_not_to_be_kept_yet(node: NodeProcess) -> None:
+def test_crash_loses_only_volatile_chunks(node: NodeProcess) -> None:
     kept, gone = [b"kept one", b"kept two"], [b"gone one", b"gone two"]
     with node.client() as client:
         for query, chunks in (("", kept), ("?volatile=true", gone)):
