@@ -22,7 +22,7 @@ CONSOLE = "/api/console/cluster"
 CHAIN = ("--topology", "explicit")
 
 
-def test_a_good_link_settles_and_shows_the_clock(nodes: Pair) -> None:
+def test_healthy_peer_connection_becomes_active_and_reports_clock_statistics(nodes: Pair) -> None:
     a, b = nodes
     b.change(a, enabled=False)
     assert (b.link(a)["state"], b.link(a)["reason"]) == ("disconnected", "paused")
@@ -50,7 +50,7 @@ def test_a_write_is_on_the_other_node_in_a_few_milliseconds(nodes: Pair) -> None
         wait_until(lambda: seconds_on_the_way() < 0.1)
 
 
-def test_a_link_without_compression_brings_bytes_that_are_stored_as_small(nodes: Pair) -> None:
+def test_data_received_uncompressed_is_still_stored_compressed(nodes: Pair) -> None:
     a, b = nodes
     body = b"text" * 200_000 + os.urandom(300_000)
     b.change(a, compression="none")
@@ -61,7 +61,7 @@ def test_a_link_without_compression_brings_bytes_that_are_stored_as_small(nodes:
     assert packs < sum(path.stat().st_size for path in a.data.glob("packs/*")) + 500_000
 
 
-def test_a_limit_that_is_lifted_is_lifted_for_what_is_under_way(nodes: Pair) -> None:
+def test_lifting_a_bandwidth_limit_applies_to_transfers_in_progress(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(3_000_000)
     b.change(a, bandwidth_limit=50)
@@ -71,7 +71,7 @@ def test_a_limit_that_is_lifted_is_lifted_for_what_is_under_way(nodes: Pair) -> 
     wait_until(lambda: b.read("/crawling") == body, 20)
 
 
-def test_a_removal_is_clean_on_both_ends(tmp_path: Path) -> None:
+def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         answer = a.ask("DELETE", f"/sync/peers/{b.node_id}").json()
         both = {"removed": True, "node_id": b.node_id, "peer_told": True, "reason": None}
@@ -132,7 +132,7 @@ def origin(tmp_path: Path) -> Iterator[NodeProcess]:
         yield node
 
 
-def test_an_edge_that_is_linked_with_a_filter_never_gets_what_that_leaves_out(
+def test_edge_node_connected_with_a_filter_never_receives_excluded_files(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     port = free_port()
@@ -154,7 +154,7 @@ def test_an_edge_that_is_linked_with_a_filter_never_gets_what_that_leaves_out(
         assert edge.link(origin)["given_paths"] == PUBLIC
 
 
-def test_a_filter_may_be_set_widened_and_narrowed_while_the_edge_is_linked(
+def test_filter_can_be_set_widened_and_narrowed_on_a_connected_edge_node(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     with origin.admit(tmp_path / "edge") as edge:
@@ -179,7 +179,7 @@ def test_a_filter_may_be_set_widened_and_narrowed_while_the_edge_is_linked(
         wait_until(lambda: edge.link(origin)["given_excludes"] is None)
 
 
-def test_a_folder_that_turns_between_them_keeps_what_only_one_has_and_carries_edits_on(
+def test_folder_switching_between_origin_and_edge_keeps_filtered_files_and_edits(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     with origin.admit(tmp_path / "edge") as edge:
@@ -203,7 +203,7 @@ def test_a_folder_that_turns_between_them_keeps_what_only_one_has_and_carries_ed
 # Node settings that apply to all peer connections
 
 
-def test_a_link_has_the_terms_of_the_node_until_it_gets_its_own(tmp_path: Path) -> None:
+def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text('[cluster]\ncompression = "gzip"\nbandwidth_limit = 300\n')
     with NodeProcess(tmp_path / "a") as a, a.admit(tmp_path / "b", "--config", str(config)) as b:
@@ -232,7 +232,7 @@ def test_a_link_has_the_terms_of_the_node_until_it_gets_its_own(tmp_path: Path) 
         assert time.monotonic() - began > 1
 
 
-def test_a_node_told_so_exchanges_files_only_on_request_but_keys_at_once(tmp_path: Path) -> None:
+def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(tmp_path: Path) -> None:
     with pair(tmp_path, "--auto-sync", "off", *SOON) as (a, b):
         a.put("/theirs", b"1")
         b.put("/ours", b"2")
