@@ -54,7 +54,7 @@ def test_a_run_in_another_locale_changes_nothing(
     assert look(person.root).tree == before
 
 
-def test_names_beyond_the_locale_arrive_and_are_sent(
+def test_names_outside_the_locale_charset_are_uploaded_and_downloaded(
     person: FolderProcess, node: NodeProcess, western: dict[str, str], tmp_path: Path
 ) -> None:
     (person.root / "100 €").write_text("much")
@@ -73,7 +73,7 @@ def test_names_beyond_the_locale_arrive_and_are_sent(
 
 
 @pytest.mark.parametrize("flags", [(), ("--json",)])
-def test_output_that_cannot_show_a_name_does_not_end_a_pass(
+def test_name_that_the_output_cannot_encode_does_not_abort_a_pass(
     person: FolderProcess, flags: tuple[str, ...]
 ) -> None:
     (person.root / "100 €").write_text("much")
@@ -86,7 +86,7 @@ def test_output_that_cannot_show_a_name_does_not_end_a_pass(
 
 
 @pytest.mark.parametrize("flags", [(), ("--json",), ("colours",)])
-def test_a_reader_that_has_gone_does_not_end_a_pass(
+def test_closed_output_pipe_does_not_abort_a_pass(
     person: FolderProcess, flags: tuple[str, ...]
 ) -> None:
     for number in range(120):
@@ -112,7 +112,7 @@ def test_a_reader_that_has_gone_does_not_end_a_pass(
     assert "nothing to do" in person.once().stdout
 
 
-def test_a_program_that_reads_names_by_its_locale_is_refused(western: dict[str, str]) -> None:
+def test_program_with_a_non_utf8_filesystem_encoding_is_refused(western: dict[str, str]) -> None:
     code = "from aeorsync.folder.disk.names import require_utf8; require_utf8()"
     done = subprocess.run(
         [sys.executable, "-c", code],
