@@ -44,7 +44,7 @@ def reason(node: NodeProcess) -> str:
     return next((str(one["reason"]) for one in node.peers()), "")
 
 
-def test_a_deletion_is_forgotten_by_all_once_all_have_heard_of_it(trio: list[NodeProcess]) -> None:
+def test_tombstone_expires_everywhere_once_all_members_have_acknowledged_it(trio: list[NodeProcess]) -> None:
     a, b, c = trio
     a.put("/gone", b"x")
     c.put("/kept", b"x")
@@ -100,7 +100,7 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     assert a.members()[c.node_id]["removed_at"] is None
 
 
-def test_another_node_lists_the_members_and_removes_none(node: NodeProcess) -> None:
+def test_peer_token_can_list_members_but_not_remove_them(node: NodeProcess) -> None:
     token = peer_token(node)
     with node.client(token) as client:
         assert client.get("/sync/members").json() == {"items": []}
@@ -150,7 +150,7 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
         wait_until(lambda: a.paths() == b.paths() >= {"/docs/plan", "/alone"})
 
 
-def test_who_joins_a_node_that_left_does_not_count_its_old_cluster(tmp_path: Path) -> None:
+def test_joining_a_node_that_left_does_not_count_its_former_cluster_members(tmp_path: Path) -> None:
     with pair(tmp_path, *SOON) as (a, b):
         wait_until(lambda: a.node_id in b.members())
         b.stop()
@@ -164,7 +164,7 @@ def test_who_joins_a_node_that_left_does_not_count_its_old_cluster(tmp_path: Pat
                 wait_until(lambda asked=asked: asked(content=b"x").is_success)
 
 
-def test_a_copy_of_a_data_folder_becomes_a_node_of_its_own_beside_the_other(
+def test_copy_of_a_data_folder_becomes_a_separate_node_beside_the_original(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path, *SOON) as (a, b):
@@ -180,7 +180,7 @@ def test_a_copy_of_a_data_folder_becomes_a_node_of_its_own_beside_the_other(
             wait_until(lambda: a.paths() == b.paths() == clone.paths() >= whole)
 
 
-def test_who_removes_the_last_writer_is_told_and_nobody_keeps_changes_to_himself(
+def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
     tmp_path: Path, run: Run
 ) -> None:
     with mesh(tmp_path, *SOON) as (a, writer, c):
@@ -208,7 +208,7 @@ def test_who_removes_the_last_writer_is_told_and_nobody_keeps_changes_to_himself
         wait_until(lambda: {"/photos/b", "/photos/kept-here"} <= a.paths())
 
 
-def test_a_node_whose_key_is_lost_is_told_how_it_goes_on_with_its_files(tmp_path: Path) -> None:
+def test_node_with_a_lost_signing_key_recommends_a_command_that_keeps_its_files(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
         node.put("/docs/plan")
         node.stop()
@@ -221,7 +221,7 @@ def test_a_node_whose_key_is_lost_is_told_how_it_goes_on_with_its_files(tmp_path
         assert node.paths() == {"/docs/plan", "/new"}
 
 
-def test_a_node_leaves_and_goes_on_alone_with_all_it_has(tmp_path: Path) -> None:
+def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> None:
     flags = (*SOON, "--grave-retention", "2s")
     with pair(tmp_path, *flags) as (a, b):
         a.put("/x")
@@ -279,7 +279,7 @@ def tidied_up(folder: Path) -> Iterator[Pair]:
 
 
 @pytest.mark.parametrize("choice", ["keep", "delete"])
-def test_what_one_side_deleted_alone_is_deleted_only_if_somebody_says_so(
+def test_deletions_made_while_separated_are_applied_only_after_confirmation(
     choice: str, tmp_path: Path
 ) -> None:
     with tidied_up(tmp_path) as (a, b):
@@ -309,7 +309,7 @@ def write(node: NodeProcess, copies: int) -> None:
         node.told("PUT", path, content=body)
 
 
-def test_what_only_one_node_had_is_on_others_when_it_may_be_switched_off(
+def test_leaving_node_hands_over_its_only_copies_before_it_may_be_switched_off(
     tmp_path: Path, run: Run
 ) -> None:
     # Disable garbage collection, which would drop data that others have before the node leaves.
@@ -332,7 +332,7 @@ def test_what_only_one_node_had_is_on_others_when_it_may_be_switched_off(
             assert [bool(one["removed_at"]) for one in members].count(True) == 1
 
 
-def test_a_node_stays_if_it_says_so_or_there_are_not_enough_others(
+def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
     tmp_path: Path, run: Run
 ) -> None:
     with mesh(tmp_path, size=2) as (first, second):
@@ -355,7 +355,7 @@ def test_a_node_stays_if_it_says_so_or_there_are_not_enough_others(
         assert not second.get(_LEAVING)["leaving"]
 
 
-def test_the_rest_of_a_star_meets_again_when_the_node_in_its_middle_leaves(
+def test_star_topology_reconnects_when_its_hub_leaves(
     tmp_path: Path, run: Run
 ) -> None:
     flags = ("--topology", "explicit", *SOON)
