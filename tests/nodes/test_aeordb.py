@@ -95,7 +95,9 @@ def test_edits_deletions_and_moves_replicate_in_both_directions(two: Two) -> Non
     assert two.conflicts() == []
 
 
-def test_filtered_paths_are_withheld_from_aeordb_until_the_filter_is_lifted(tmp_path: Path) -> None:
+def test_filtered_paths_are_withheld_from_aeordb_until_the_filter_is_lifted(
+    tmp_path: Path,
+) -> None:
     with joined(tmp_path) as two:
         [link] = two.ours.get("/sync/peers")["items"]
 

@@ -25,9 +25,7 @@ def another_time(node: NodeProcess, seconds: int) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("days", [40, -40])
-def test_changes_made_while_a_clock_was_wrong_reach_all_nodes(
-    tmp_path: Path, days: int
-) -> None:
+def test_changes_made_while_a_clock_was_wrong_reach_all_nodes(tmp_path: Path, days: int) -> None:
     with pair(tmp_path) as (a, b):
         for name in ("edited", "deleted", "moved"):
             a.put(f"/{name}", b"before")

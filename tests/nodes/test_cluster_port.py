@@ -217,7 +217,9 @@ def test_admin_settings_apply_immediately_and_survive_a_restart(tmp_path: Path) 
         let_in(port)
 
 
-def test_new_sync_interval_applies_to_the_peer_connections_of_a_running_node(tmp_path: Path) -> None:
+def test_new_sync_interval_applies_to_the_peer_connections_of_a_running_node(
+    tmp_path: Path,
+) -> None:
     with linked(tmp_path) as (node, _):
 
         def pulls() -> int:

@@ -43,7 +43,9 @@ def test_all_files_that_the_containerfile_copies_exist() -> None:
     assert [name for name in copied if "[" not in name and not (ROOT / name).exists()] == []
 
 
-def test_nodes_started_concurrently_form_one_cluster_that_survives_a_restart(tmp_path: Path) -> None:
+def test_nodes_started_concurrently_form_one_cluster_that_survives_a_restart(
+    tmp_path: Path,
+) -> None:
     ports = {name: free_port() for name in SERVICES}
 
     def start(name: str) -> NodeProcess:

@@ -143,9 +143,7 @@ def test_client_reconnects_after_a_server_restart(node: NodeProcess, desktop: Ma
         wait_until(lambda: tree(b.folder).get("after.txt") == b"1")
 
 
-def test_key_with_rules_syncs_only_the_permitted_paths(
-    node: NodeProcess, desktop: Make
-) -> None:
+def test_key_with_rules_syncs_only_the_permitted_paths(node: NodeProcess, desktop: Make) -> None:
     for path in ("/docs/a", "/docs/secret/b", "/other/c"):
         node.put(path, path.encode())
     rules = (

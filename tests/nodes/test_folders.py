@@ -19,9 +19,7 @@ from tests.tools.folders.rounds import Size, World
     ],
     ids=["two folders, one server", "three folders, two servers, git and tar"],
 )
-def test_no_file_is_lost_resurrected_or_made_up(
-    tmp_path: Path, seed: int, size: Size
-) -> None:
+def test_no_file_is_lost_resurrected_or_made_up(tmp_path: Path, seed: int, size: Size) -> None:
     world = World(tmp_path, seed, size, print)
     try:
         world.run_round()

@@ -113,7 +113,9 @@ def test_a_refused_body_is_not_read_as_requests(node: NodeProcess, client: httpx
     assert client.get("/files/hidden").status_code == 404
 
 
-def test_applied_write_is_not_reported_as_rejected(node: NodeProcess, client: httpx.Client) -> None:
+def test_applied_write_is_not_reported_as_rejected(
+    node: NodeProcess, client: httpx.Client
+) -> None:
     answer = say(node, head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n")
     time.sleep(0.2)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200

@@ -69,9 +69,7 @@ def test_node_with_files_joins_another_cluster_only_with_merge(
         a.restart(*SOON, *other.joining)
 
 
-def test_empty_node_joins_without_confirmation(
-    tmp_path: Path, other: NodeProcess
-) -> None:
+def test_empty_node_joins_without_confirmation(tmp_path: Path, other: NodeProcess) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
         a.restart(*SOON, *other.joining)
         settle(a, other)

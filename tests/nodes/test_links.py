@@ -232,7 +232,9 @@ def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_pa
         assert time.monotonic() - began > 1
 
 
-def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(tmp_path: Path) -> None:
+def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(
+    tmp_path: Path,
+) -> None:
     with pair(tmp_path, "--auto-sync", "off", *SOON) as (a, b):
         a.put("/theirs", b"1")
         b.put("/ours", b"2")

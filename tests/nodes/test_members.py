@@ -44,7 +44,9 @@ def reason(node: NodeProcess) -> str:
     return next((str(one["reason"]) for one in node.peers()), "")
 
 
-def test_tombstone_expires_everywhere_once_all_members_have_acknowledged_it(trio: list[NodeProcess]) -> None:
+def test_tombstone_expires_everywhere_once_all_members_have_acknowledged_it(
+    trio: list[NodeProcess],
+) -> None:
     a, b, c = trio
     a.put("/gone", b"x")
     c.put("/kept", b"x")
@@ -150,7 +152,9 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
         wait_until(lambda: a.paths() == b.paths() >= {"/docs/plan", "/alone"})
 
 
-def test_joining_a_node_that_left_does_not_count_its_former_cluster_members(tmp_path: Path) -> None:
+def test_joining_a_node_that_left_does_not_count_its_former_cluster_members(
+    tmp_path: Path,
+) -> None:
     with pair(tmp_path, *SOON) as (a, b):
         wait_until(lambda: a.node_id in b.members())
         b.stop()
@@ -208,7 +212,9 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
         wait_until(lambda: {"/photos/b", "/photos/kept-here"} <= a.paths())
 
 
-def test_node_with_a_lost_signing_key_recommends_a_command_that_keeps_its_files(tmp_path: Path) -> None:
+def test_node_with_a_lost_signing_key_recommends_a_command_that_keeps_its_files(
+    tmp_path: Path,
+) -> None:
     with NodeProcess(tmp_path / "a") as node:
         node.put("/docs/plan")
         node.stop()
@@ -355,9 +361,7 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
         assert not second.get(_LEAVING)["leaving"]
 
 
-def test_star_topology_reconnects_when_its_hub_leaves(
-    tmp_path: Path, run: Run
-) -> None:
+def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) -> None:
     flags = ("--topology", "explicit", *SOON)
     with pair(tmp_path, *flags) as (hub, a), hub.admit(tmp_path / "c", *flags) as b:
         await_links(hub, a, b)

@@ -28,7 +28,9 @@ def is_linked(*nodes: NodeProcess) -> bool:
     )
 
 
-def test_nodes_that_joined_in_a_chain_go_on_when_the_first_dies(tmp_path: Path) -> None:
+def test_nodes_that_joined_in_a_chain_keep_syncing_when_the_first_is_killed(
+    tmp_path: Path,
+) -> None:
     with ExitStack() as stack:
         a = stack.enter_context(NodeProcess(tmp_path / "a", *SOON))
         b = stack.enter_context(a.admit(tmp_path / "b", *SOON))
@@ -49,7 +51,7 @@ def srv(node: NodeProcess) -> dict[str, Any]:
     return dict(node.get("/sync/status")["srv"])
 
 
-def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_path: Path) -> None:
+def test_srv_records_connect_nodes_and_a_dns_failure_changes_nothing(tmp_path: Path) -> None:
     auth = ("--auth", f"file://{tmp_path}/identity", "--topology", "explicit")
     with ExitStack() as stack:
         a, b = (stack.enter_context(NodeProcess(tmp_path / name, *auth)) for name in "ab")
@@ -79,7 +81,7 @@ def test_records_link_nodes_and_a_name_server_that_fails_changes_nothing(tmp_pat
         assert len(warned) == 1
 
 
-def test_no_srv_record_leads_around_a_filter(tmp_path: Path) -> None:
+def test_srv_record_does_not_bypass_a_filter(tmp_path: Path) -> None:
     with ExitStack() as stack:
         server = stack.enter_context(NameServer())
         hub = stack.enter_context(NodeProcess(tmp_path / "hub", *SOON))
@@ -94,7 +96,7 @@ def test_no_srv_record_leads_around_a_filter(tmp_path: Path) -> None:
         assert [one["node_id"] for one in b.peers()] == [hub.node_id]
 
 
-def test_one_living_seed_of_several_is_enough(tmp_path: Path) -> None:
+def test_one_reachable_seed_of_several_is_enough(tmp_path: Path) -> None:
     auth = ("--auth", f"file://{tmp_path}/identity")
     with ExitStack() as stack:
         a = stack.enter_context(NodeProcess(tmp_path / "a", *auth))
@@ -135,7 +137,7 @@ def start(*nodes: NodeProcess) -> None:
         node.await_ready()
 
 
-def test_a_node_that_moves_tells_the_others_where_it_is(nodes: Nodes) -> None:
+def test_node_announces_its_new_address_to_its_peers(nodes: Nodes) -> None:
     a, b, c = nodes
     a.change(b, label="west", excludes=["/not-here/**"])
     b.stop()
@@ -149,7 +151,9 @@ def test_a_node_that_moves_tells_the_others_where_it_is(nodes: Nodes) -> None:
     a.change(b, excludes=None)
 
 
-def test_two_nodes_that_swap_addresses_are_up_for_each_other_and_for_a_third(nodes: Nodes) -> None:
+def test_two_nodes_that_swap_addresses_reconnect_to_each_other_and_to_a_third(
+    nodes: Nodes,
+) -> None:
     a, b, _ = nodes
     a.stop()
     b.stop()
@@ -159,7 +163,7 @@ def test_two_nodes_that_swap_addresses_are_up_for_each_other_and_for_a_third(nod
     settle(*nodes)
 
 
-def test_two_that_both_move_find_each_other_by_a_third(nodes: Nodes) -> None:
+def test_two_nodes_that_both_move_find_each_other_through_a_third(nodes: Nodes) -> None:
     a, b, _ = nodes
     a.stop()
     b.stop()
@@ -168,7 +172,7 @@ def test_two_that_both_move_find_each_other_by_a_third(nodes: Nodes) -> None:
     wait_until(lambda: is_linked(*nodes), SOON_S)
 
 
-def test_all_that_move_at_once_find_each_other_by_their_settings(nodes: Nodes) -> None:
+def test_nodes_that_all_move_together_find_each_other_through_their_settings(nodes: Nodes) -> None:
     for node in nodes:
         node.stop()
         node.port = free_port()
@@ -193,7 +197,9 @@ def web_page(port: int) -> Iterator[None]:
         server.server_close()
 
 
-def test_who_else_answers_at_an_old_address_is_left_alone(nodes: Nodes, tmp_path: Path) -> None:
+def test_other_server_at_an_old_peer_address_is_not_synced_with(
+    nodes: Nodes, tmp_path: Path
+) -> None:
     a, b, c = nodes
     was = b.port, c.port
     b.stop()
