@@ -52,7 +52,7 @@ def test_a_disk_in_the_folder_that_is_not_mounted_today_deletes_nothing_for_othe
     b.delete("films/one")
     for _ in range(2):
         (problem,) = b.sync().problems
-        assert "is away" in problem.message
+        assert "is not mounted now" in problem.message
     assert b.names == ["films", "notes"]
     b.delete("films")
     b.sync()
