@@ -159,7 +159,7 @@ def test_a_value_that_cannot_be_meant_is_refused_and_the_allowed_ones_are_named(
         ("bandwidth_limit", 1.5, 422, "bandwidth_limit"),
         ("enabled", None, 422, "enabled"),
         ("sync_paths", ["["], 400, "glob"),
-        ("sync_paths", ["photos/**"], 400, 'say "/photos/**"'),
+        ("sync_paths", ["photos/**"], 400, 'use "/photos/**"'),
         ("excludes", ["/a/**", "private"], 400, "'private': it matches nothing"),
         ("excludes", ["/a"] * 101, 400, "100"),
         ("label", "a\nb", 400, "label"),
