@@ -1,4 +1,4 @@
-"""Whatever happens on both sides, in whatever turns, they end equal and nothing is lost."""
+"""For any order of changes on both sides, the nodes converge and lose nothing."""
 
 import base64
 from collections.abc import Callable, Sequence
@@ -34,7 +34,7 @@ LINK = LinkRecord(id=5, address="http://x")
 
 
 class World:
-    """One of ours and one of theirs, without sockets: only turns they take."""
+    """An aeorsync node and a simulated AeorDB node that sync in turns, without sockets."""
 
     def __init__(self) -> None:
         self.ours = memory_repository()
