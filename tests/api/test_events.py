@@ -553,7 +553,7 @@ async def test_who_asks_for_a_pulse_has_one_and_nobody_else(call: Browser, path:
     ]
     # A blocked stream does not delay the heartbeats of other streams.
     await until(lambda: well.call_count >= 6 and stuck.call_count >= 3 and other.call_count >= 2)
-    assert (stuck.call_count, other.call_count) == (3, 2)  # the head, the first event, one pulse
+    assert (stuck.call_count, other.call_count) == (3, 2)  # headers, first event, one heartbeat
     heads = [httpx.Headers(send.call_args_list[0].args[0]["headers"]) for send in (well, other)]
     assert [head.get(PULSE) for head in heads] == ["0.02", None]
     for stream in streams:

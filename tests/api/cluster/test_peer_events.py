@@ -88,7 +88,7 @@ async def test_what_a_peer_takes_from_its_sender_is_told_with_the_next_sign_of_l
             pass
         assert moved["via"] == [5]
         assert (moved["root_hash"], moved["graves_hash"]) == (head.root.hex(), head.graves.hex())
-        # What was written here is told at once.
+        # A local write is reported immediately.
         put(node.repository, "/ours", b"2")
         assert "via" not in (await late.of("root")).data
     source.close()

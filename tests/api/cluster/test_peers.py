@@ -1,4 +1,4 @@
-"""Links, joining and clocks as operators and peers see them."""
+"""Peer connections, joins and clock probes, as operators and peers see them."""
 
 import base64
 import json
@@ -45,7 +45,7 @@ def peer_state(node_id: int, address: str, label: str | None) -> PeerState:
 
 @dataclass
 class FakeMember:
-    """The cluster, as far as the API looks."""
+    """A fake cluster member with the methods that the API uses."""
 
     node_id: int = 7
     links: dict[int, PeerState] = field(default_factory=dict)
@@ -260,7 +260,7 @@ def test_a_clock_probe_is_answered_with_two_readings_and_briefly_if_asked(common
 
 # Joining
 def audits(call: Browser) -> list[dict[str, Any]]:
-    """What is on record about joins."""
+    """Return the join audit records."""
     repository = call.repository
     with repository.view() as view:
         children = list(view.children("/.aeordb-system/join-audit", system=True))  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""/sync/policies: what holds in which folder."""
+"""/sync/policies: the policy of each folder."""
 
 from types import SimpleNamespace
 from typing import Any

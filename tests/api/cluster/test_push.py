@@ -1,4 +1,4 @@
-"""Offers as they come in over HTTP: what is sound is taken, and of a liar's nothing stays."""
+"""Push offers over HTTP: valid entries are applied, and invalid data is not stored."""
 
 from unittest.mock import AsyncMock, Mock, patch
 
@@ -29,7 +29,7 @@ END = encode(Frame.END, pack({}))
 
 @pytest.fixture
 def node(call: Browser) -> Browser:
-    """A node whose links a test chooses."""
+    """A node whose push policy the test controls."""
     member = Mock(node_id=7, absence=NoMember.absence, guarantees=call.here.node.member.guarantees)
     member.links.record_peer_filters, member.push_policy.return_value = AsyncMock(), PushPolicy()
     object.__setattr__(call.here.node, "member", member)

@@ -1,4 +1,4 @@
-"""What became of a version that a reader holds: it stands, it is past, or it was never seen."""
+"""The status of a version that a client holds: current, superseded or never seen."""
 
 from contextlib import closing
 from typing import Any
@@ -14,7 +14,7 @@ from tests.support.repositories import entry_at, memory_repository, put
 
 
 def write(call: Browser, path: str, text: str, **headers: str) -> dict[str, Any]:
-    """Write; returns the version that stands then, as a reader of changes is told of it."""
+    """Write a file and return its new version and ETag, as a diff reports them."""
     assert call.status("PUT", f"/files{path}", content=text, headers=headers) == 201
     changes = call.json("POST", "/sync/diff", json={})["changes"]
     [file] = [one for one in changes["files_added"] if one["path"] == path]

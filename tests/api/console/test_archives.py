@@ -1,4 +1,4 @@
-"""Many paths get a short address, from which a browser saves them."""
+"""A selection of many paths gets a short URL, from which a browser downloads a ZIP."""
 
 import io
 import zipfile

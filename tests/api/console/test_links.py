@@ -1,4 +1,4 @@
-"""Links that sign a browser in, once."""
+"""One-time sign-in links for the console."""
 
 from uuid import uuid4
 

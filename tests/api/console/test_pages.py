@@ -26,7 +26,7 @@ def test_the_address_of_a_node_leads_to_the_console(common: Browser) -> None:
 def test_every_file_comes_with_a_type_that_browsers_take(
     common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setitem(mimetypes.types_map, ".js", "text/plain")  # whatever the machine says
+    monkeypatch.setitem(mimetypes.types_map, ".js", "text/plain")  # ignore system types
     for name in NAMES:
         reply = common.raw("GET", f"/console/{name}".encode())
         assert (reply.status_code, reply.content) == (200, (STATIC / name).read_bytes()), name

@@ -1,4 +1,4 @@
-"""Signing in to the console, and what the cookie is good for."""
+"""Signing in to the console, and the scope of the session cookie."""
 
 from http.cookies import SimpleCookie
 from unittest.mock import patch
@@ -20,12 +20,12 @@ DAY_MS = 86_400_000
 def sign_in(call: Browser, key: str | None = None, **fields: str) -> httpx.Response:
     text = key or call.here.make_key()[0]
     reply = call("POST", "/console/session", json={"key": text}, token="", headers=fields)
-    call.client.cookies.clear()  # a test says itself which one is sent
+    call.client.cookies.clear()  # each test sends its cookie explicitly
     return reply
 
 
 def cookie(reply: httpx.Response) -> dict[str, str]:
-    """The header with which a browser sends back what it was given."""
+    """Return the Cookie header that a browser would send after this response."""
     ((name, morsel),) = SimpleCookie(reply.headers["set-cookie"]).items()
     return {"Cookie": f"other=1; {name}={morsel.value}"}
 
@@ -141,7 +141,7 @@ def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Br
     assert ask(call, "GET", "/files", **idle).status_code == 401
 
 
-# What browsers say of a request
+# Origin and Sec-Fetch headers
 @pytest.mark.parametrize(
     ("fields", "write", "read"),
     [
@@ -153,7 +153,7 @@ def test_a_session_lasts_while_it_is_used_however_often_programs_log_in(call: Br
         ({"Sec-Fetch-Site": "same-site", "Origin": "http://node:81"}, 403, 401),
         ({"Sec-Fetch-Site": "cross-site", "Origin": "http://node"}, 403, 401),
         ({"Origin": "http://node:81"}, 403, 401),
-        ({"Origin": "https://node"}, 201, 200),  # by a proxy that does not say so
+        ({"Origin": "https://node"}, 201, 200),  # behind a silent TLS proxy
         ({"Origin": "http://evil.example"}, 403, 401),
         ({"Origin": "null"}, 403, 401),
         ({"Origin": ""}, 403, 401),

@@ -34,7 +34,7 @@ def rows(reply: httpx.Response, status: str = "200") -> Rows:
 
 
 def made_elsewhere(call: Browser, path: str, kind: Kind) -> None:
-    """Make a file or a folder as another node would that knows nothing of the path."""
+    """Create a file or folder as a concurrent write from another node would."""
 
     def operation(draft: Draft) -> None:
         state = State(kind=kind)
@@ -50,9 +50,11 @@ Dav = Callable[..., httpx.Response]
 
 @pytest.fixture
 def dav(call: Browser) -> Dav:
-    """``dav("PUT", "/a.txt", b"text", if_match="x")``; ``agent`` and ``token`` say who asks.
+    """``dav("PUT", "/a.txt", b"text", if_match="x")``.
 
-    ``holds`` is the token of a lock, or another condition of the header If.
+    ``agent`` and ``token`` identify the caller.
+
+    ``holds`` is a lock token or another condition for the If header.
     """
 
     def ask(method: str, path: str, body: bytes | str = b"", **fields: Any) -> httpx.Response:

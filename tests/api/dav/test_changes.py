@@ -47,7 +47,7 @@ def test_a_condition_that_does_not_hold_changes_nothing(call: Browser, dav: Dav)
 
 
 def test_a_condition_that_makes_no_sense_is_ignored(dav: Dav) -> None:
-    """Joplin sends it with everything."""
+    """Joplin sends this header with every request."""
     for method, path in (("PUT", "/a"), ("MKCOL", "/d"), ("PROPFIND", "/a"), ("GET", "/a")):
         assert dav(method, path, if_none_match="JoplinIgnore-123").status_code < 300
 
@@ -85,7 +85,7 @@ def test_what_somebody_else_wrote_meanwhile_stays_as_a_conflict(call: Browser, d
 
 
 def test_who_empties_a_file_first_loses_nothing(call: Browser, dav: Dav) -> None:
-    """Explorer and Finder do, and the network may break before they send the text."""
+    """Explorer and Finder truncate first, and the network may fail before they send the text."""
     dav("PUT", "/a", b"text")
     dav("PUT", "/a", b"")
     assert [one["size"] for one in call.json("GET", "/versions/history/a")["kept"]] == [4]
@@ -291,7 +291,7 @@ def test_an_unseen_edit_outlasts_the_deletion_of_its_folder(call: Browser, dav: 
 
 
 def test_a_deleted_folder_leaves_the_file_of_its_name(call: Browser, dav: Dav) -> None:
-    """Of the two, clients are shown only the folder."""
+    """If a file and a folder share a name, clients see only the folder."""
     fill(call, "/x/a")
     made_elsewhere(call, "/x", Kind.FILE)
     assert dav("DELETE", "/x/").status_code == 204

@@ -1,4 +1,4 @@
-"""Locks, as WebDAV clients take them."""
+"""WebDAV locks."""
 
 from asyncio import Runner
 from pathlib import Path
@@ -172,7 +172,7 @@ def test_one_caller_cannot_use_up_the_locks_of_others(
 def test_untagged_lock_tokens_of_children_count_for_their_folder(
     call: Browser, dav: Dav, method: str, status: int
 ) -> None:
-    """Finder sends them so, in one If line each."""
+    """Finder sends the tokens this way, one per If header."""
     dav("MKCOL", "/d")
     tokens = [dav("LOCK", path, LOCK).headers["lock-token"] for path in ("/d/a", "/d/b", "/x")]
 

@@ -1,7 +1,7 @@
-"""The requests that programs send when somebody works with files, in their order.
+"""The request sequences that common programs send when a user works with files.
 
-These programs were not at hand. Their requests are known from their sources, from what they log,
-and from what other servers had trouble with.
+The programs were not available for testing. Their requests are taken from their source code, their
+logs and the problems that other servers had with them.
 """
 
 from collections.abc import AsyncIterator
@@ -27,7 +27,7 @@ TIMES = """<?xml version="1.0" encoding="utf-8" ?><D:propertyupdate xmlns:D="DAV
 
 
 class Program:
-    """Somebody's program: what it sends, and what it must get."""
+    """A client program that sends requests and checks the expected status."""
 
     def __init__(self, dav: Dav, agent: str) -> None:
         self._dav = dav

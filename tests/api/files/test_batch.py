@@ -1,4 +1,4 @@
-"""`POST /files/batch`: many changes in one request, each as if it were asked for alone."""
+"""`POST /files/batch`: many changes in one request, each handled independently."""
 
 from typing import Any
 

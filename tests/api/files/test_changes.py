@@ -63,7 +63,7 @@ def test_files_symlinks_and_folders_are_moved_with_all_they_have(call: Browser) 
 
 def test_a_move_takes_the_place_of_something_only_if_asked(call: Browser) -> None:
     fill(call, "/a", "/b", "/d/e")
-    later(call, 2)  # only what has stood for a while is kept
+    later(call, 2)  # short-lived versions are not kept
     assert call.status("PATCH", "/files/a", json={"to": "/b"}) == 409
     assert call.status("PATCH", "/files/a", json={"to": "/b", "replace": True}) == 200
     assert call.read("/b") == b"/a"
@@ -110,7 +110,7 @@ def test_one_path_is_copied_to_exactly_another(call: Browser) -> None:
     assert copy("/d/b", "/plan.txt") == (409, None)
     assert copy("/d/b", "/x") == (409, None)
     assert call.read("/plan.txt") == b"/plan.txt"
-    later(call, 2)  # only what has stood for a while is kept
+    later(call, 2)  # short-lived versions are not kept
     assert copy("/d/b", "/plan.txt", replace=True) == (200, ["/plan.txt"])
     assert call.read("/plan.txt") == b"/d/b"
     [kept] = call.json("GET", "/versions/history/plan.txt")["kept"]

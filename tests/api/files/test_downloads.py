@@ -61,10 +61,10 @@ def test_no_file_can_act_as_a_page_of_the_server(call: Browser) -> None:
         "image/svg+xml": "sandbox",
         "application/xhtml+xml": "sandbox",
         "application/pdfx": "sandbox",
-        # Of several types, browsers take the last.
+        # If several types are given, browsers use the last.
         "application/pdf;a=b, text/html": "sandbox",
         "video/mp4;, text/html": "sandbox",
-        # Browsers show these by programs of their own, which a sandbox keeps from working.
+        # Browsers show these with built-in viewers, which a full sandbox breaks.
         "video/mp4": "sandbox allow-same-origin",
         "audio/x+xml": "sandbox allow-same-origin",
         "application/pdf": None,

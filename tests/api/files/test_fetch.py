@@ -1,4 +1,4 @@
-"""`POST /files/fetch`: many files, or parts of them, in one answer."""
+"""`POST /files/fetch`: many files, or parts of files, in one response."""
 
 import base64
 import random

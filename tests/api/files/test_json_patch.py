@@ -74,7 +74,7 @@ def test_a_patch_of_an_older_version_stays_beside_what_came_since(call: Browser)
     first = store(call, '{"a":2,"b":1}', base=base)
     second = store(call, '{"a":1,"b":2}', base=base)
     assert second.json()["conflict"] is True
-    # Whoever has seen the first only patches the first.
+    # A client whose base is the first version patches only that version.
     reply = patch(call, '{"c":3}', **{"x-aeorsync-base": first.headers["etag"]})
     assert reply.json()["conflict"] is True
     versions = call.json("GET", "/sync/conflicts/settings.json")["versions"]

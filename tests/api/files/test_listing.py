@@ -1,4 +1,4 @@
-"""GET of a folder: rows, their order, which of them; many names are listed like few."""
+"""GET of a folder: rows, sorting and filters. Large and small folders list the same way."""
 
 from contextlib import closing
 from itertools import cycle, product
@@ -125,7 +125,7 @@ def test_options_that_make_no_sense_are_refused(still: Browser, query: str) -> N
 
 
 def named(call: Browser, folder: str, name: str, limit: int, **fields: Any) -> list[str]:
-    """All that is found, page by page."""
+    """Return all matching paths, reading page by page."""
     url = f"/files{folder}?{urlencode({'name': name, 'limit': limit})}&"
     told = [*pages(lambda after: call("GET", url + urlencode({"after": after}), **fields))]
     assert all(len(page["items"]) <= limit for page in told)
@@ -223,7 +223,7 @@ def test_every_name_is_judged_once_wherever_a_page_begins(
 
 @pytest.fixture
 def many(call: Browser, monkeypatch: pytest.MonkeyPatch) -> Browser:
-    """Has more names in ``/d`` than a short listing has."""
+    """A node whose ``/d`` has too many names for a short listing."""
     for at in range(14):
         name = f"{'inner/' * (at % 7 == 0)}{'aBcDé'[at % 5]}{at * 7919 % 61:02d}"
         put(call, f"/d/{name}", b"x" * (at * 31 % 6))

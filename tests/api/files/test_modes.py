@@ -1,4 +1,4 @@
-"""Every answer that tells of a file tells its mode, and all tell the same one."""
+"""Every response that describes a file reports the same mode."""
 
 import io
 import zipfile
@@ -19,7 +19,7 @@ MODES = {
 
 @pytest.fixture
 def files(call: Browser) -> dict[str, str]:
-    """Files with modes, a closed folder, an open one and a symlink; modes by path."""
+    """Create files, a 700 folder, a 755 folder and a symlink. Return the modes by path."""
     for path, mode in MODES.items():
         put(call, path, mode=mode)
     link(call, "/m/link", "secret")

@@ -1,4 +1,4 @@
-"""Root removes a path for good, and sees what that concerns, and who has done it."""
+"""Root purges a path permanently, and sees what is affected and which nodes are done."""
 
 import pytest
 

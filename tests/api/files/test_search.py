@@ -1,4 +1,4 @@
-"""Whoever searches finds what they may read, and learns nothing of the rest."""
+"""A search finds the files that the caller may read, and reveals nothing about others."""
 
 import asyncio
 from collections.abc import Iterator
@@ -134,7 +134,7 @@ def test_equal_questions_on_nodes_that_differ_in_what_is_hidden_have_equal_answe
         (tmp_path / name).mkdir()
         node = Searcher(loop, tmp_path / name)
         if name == "with":
-            # Equal contents were there before, so their texts are older than those of others.
+            # Identical contents are stored first, so they are indexed before the others.
             node.put("/hidden/word", "/open/hush/word", text="a word, and 4")
         node.find("word")
         for number in range(8):

@@ -1,4 +1,4 @@
-"""What was deleted can be seen, and brought back."""
+"""The trash: listing and restoring deleted files."""
 
 from unittest.mock import patch
 

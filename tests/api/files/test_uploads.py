@@ -1,4 +1,4 @@
-"""PUT /files: what is kept, what is answered, what is refused."""
+"""PUT /files: stored data, responses and rejected requests."""
 
 import gc
 import hashlib
@@ -153,7 +153,7 @@ def test_an_edit_of_an_older_version_is_a_conflict_and_loses_nothing(call: Brows
     assert (seen.content, seen.headers["x-aeorsync-conflict"]) == (b"mine", "true")
     [row] = call.json("GET", "/files")["items"]
     assert (row["conflict"], row["etag"]) == (True, seen.headers["etag"])
-    # The tag of such a write covers nobody else's version, and an empty one covers none.
+    # The ETag of such a write covers no other writer's version, and an empty base covers none.
     again = put(call, "/a", b"mine again", base=mine.headers["etag"])
     assert mine.json()["conflict"] is again.json()["conflict"] is True
     put(call, "/a", b"blind", base='""')
@@ -233,7 +233,7 @@ def test_an_upload_that_breaks_off_leaves_nothing_in_memory(call: Browser, size:
         return {"type": "http.request", "body": piece, "more_body": True}
 
     async def send(_message: Message) -> None:
-        """Nobody listens any more."""
+        """Discard the message, since the client has disconnected."""
 
     before = sys.getrefcount(piece)
     gc.disable()

@@ -1,4 +1,4 @@
-"""`POST /files/download`: a ZIP archive that unpacks to what was there."""
+"""`POST /files/download`: a ZIP archive that unpacks to the original files."""
 
 import io
 import random

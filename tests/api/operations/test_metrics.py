@@ -1,4 +1,4 @@
-"""Metrics, health and the ledger, as those who watch a node see them."""
+"""Metrics, health and sync history, as monitoring tools see them."""
 
 import json
 import re
@@ -47,7 +47,7 @@ Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 @dataclass
 class Links:
-    """A member of which only the links are looked at."""
+    """A fake member that provides only the state of its peer connections."""
 
     node_id: int = 7
     states: list[PeerState] = field(default_factory=list)
@@ -111,7 +111,8 @@ def test_a_scrape_parses_and_tells_of_everything(call: Browser, links: Links) ->
         assert value(samples, "cycles_total", result=result, **pulls) == count
     assert value(samples, "transferred_bytes_total", **pulls) == 500
     assert value(samples, "transferred_files_total", **pulls) == 7
-    # The first failure is an increase; who is no longer linked leaves no series.
+    # Counters start at zero so that the first failure is an increase. Removed peers have no
+    # series.
     assert value(samples, "cycles_total", peer="2", direction="push", result="failed") == 0
     assert value(samples, "cycles_total", peer="3", direction="pull", result="failed") == 0
     assert not [name for name, labels in samples if ("peer", "4") in labels]
@@ -146,7 +147,7 @@ def test_requests_are_counted_by_method_class_of_status_and_node(
     for url, token in (("/files/nothing", None), ("/no/such/endpoint", None), ("/files/a", "")):
         call("GET", url, token=token)
     samples = scrape(call)
-    # Whatever somebody calls a method, it makes no series of its own.
+    # An unknown HTTP method creates no series of its own.
     for method, counts in {"PUT": [1, 0, 0], "GET": [1, 3, 0], "other": [0, 2, 0]}.items():
         told = [
             value(samples, "http_requests_total", method=method, status=f"{n}xx") for n in "245"
@@ -264,7 +265,7 @@ BY_PROMETHEUS = {"instance", "job", "le"}
 
 
 def queries() -> dict[str, str]:
-    """Return all queries of the files for monitoring, each with what is shown of its results."""
+    """Return all dashboard and alert queries, each with its legend format."""
     dashboard = json.loads((MONITORING / "grafana.json").read_text())
     shown = {
         target["expr"]: target["legendFormat"]

@@ -52,7 +52,7 @@ def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path
     found = call.json("POST", "/system/repair")
     assert (found["damaged_chunks"], found["recovered_chunks"]) == (1, 0)
     assert (call.status("GET", "/files/bad"), call.read("/good")) == (500, b"good")
-    # Whoever has the bytes puts them, and all is well.
+    # Uploading the correct bytes repairs the file.
     call("PUT", "/files/bad", content=b"precious")
     assert call.read("/bad") == b"precious"
     assert call.json("POST", "/system/repair")["damaged_chunks"] == 0

@@ -27,7 +27,7 @@ HOUR = 3_600_000
 
 @pytest.fixture
 def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
-    """A node that does its tasks."""
+    """A node that runs its task queue."""
     call.run(open_task_queue(call.here.node))
     supervisor = Supervisor(base=0.001, cap=0.01)
     serve = partial(call.here.node.tasks.serve, runner(call.here.node))
@@ -37,7 +37,7 @@ def call(call: Browser, loop: asyncio.Runner) -> Iterator[Browser]:
 
 
 def ended(call: Browser, task_id: str) -> dict[str, Any]:
-    """How a task ended."""
+    """Wait for all tasks to finish and return the given one."""
     call.run(until(lambda: not any(one.is_open for one in call.here.node.tasks.all())))
     return call.json("GET", f"/system/tasks/{task_id}")
 
@@ -78,7 +78,7 @@ def test_what_fails_says_why_and_the_next_one_is_done(call: Browser) -> None:
 
 
 def test_a_task_ends_once_the_disk_takes_its_result(call: Browser) -> None:
-    """The timetable begins no task while the last of its kind has not ended."""
+    """The scheduler starts no task while the previous task of its type is unfinished."""
     save, refusals = TaskBook.save, [FullError("the disk is full")] * 2
 
     def refusing(book: TaskBook, task: tasks.Task) -> None:
@@ -146,7 +146,7 @@ def test_the_past_of_tasks_is_bounded(call: Browser) -> None:
     assert 5 <= len(book.all()) == len(TaskBook(call.repository, 1).all()) <= 6
 
 
-# The timetable
+# The schedule
 def test_a_new_node_cleans_up_each_hour_and_collects_each_night(call: Browser) -> None:
     items = call("GET", "/system/cron").json()["items"]
     told = [(item["id"], item["schedule"], item["enabled"]) for item in items]
@@ -202,7 +202,7 @@ Passing = Callable[[int], Awaitable[list[str | None]]]
 def passing(
     call: Browser, loop: asyncio.Runner, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Passing]:
-    """Lets milliseconds pass for a node that keeps time; returns why each task was begun."""
+    """Return a function that advances the scheduler's clock and returns each task's trigger."""
 
     async def pass_ms(ms: int) -> list[str | None]:
         call.here.wait(ms)
@@ -212,9 +212,7 @@ def passing(
         return [task.cron for task in node.tasks.all()]
 
     node, looks = call.here.node, Mock()
-    monkeypatch.setattr(
-        resources, "release_memory", Mock()
-    )  # what all tests made is much to search
+    monkeypatch.setattr(resources, "release_memory", Mock())  # slow with the objects of all tests
     monkeypatch.setattr(type(node.repository.store.room), "keep", looks)
     keeping = loop.get_loop().create_task(scheduler_loop(node, 0.002)())
     call.run(pass_ms(0))

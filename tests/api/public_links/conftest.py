@@ -1,4 +1,4 @@
-"""Somebody who has a public link, and no key."""
+"""Fixtures for a visitor who has a public link and no key."""
 
 from collections.abc import Callable
 from typing import Any
@@ -30,7 +30,7 @@ def share(call: Browser) -> Make:
 
 
 def ask(call: Browser, url: str, kind: dict[str, str] = CURL, **fields: Any) -> Response:
-    """Ask as somebody without a key."""
+    """Send a request without a key."""
     call.client.cookies.clear()
     password = fields.pop("password", None)
     headers = {**kind, **fields.pop("headers", {}), **(basic(password) if password else {})}
@@ -39,7 +39,7 @@ def ask(call: Browser, url: str, kind: dict[str, str] = CURL, **fields: Any) -> 
 
 
 def newest(call: Browser) -> Any:
-    """What root is told of the link that was made last."""
+    """Return the most recently created link, as root sees it."""
     return call.json("GET", "/auth/keys")[-1]["public_link"]
 
 
