@@ -35,14 +35,14 @@ def committed(*via: int) -> Committed:
         ([committed(5)], 6, True),
     ],
 )
-def test_what_came_from_the_asker_is_no_news_to_it(
+def test_changes_from_the_requesting_node_are_not_relevant_to_it(
     commits: list[Committed], asker: int, *, news: bool
 ) -> None:
     assert has_relevant_changes(Batch(commits, lagged=False), asker) is news
     assert has_relevant_changes(Batch(commits, lagged=True), asker)
 
 
-async def test_a_peer_hears_where_we_stand_and_when_we_move_but_not_its_echo(
+async def test_peer_receives_the_root_and_its_changes_but_no_echo(
     there: Served,
 ) -> None:
     repository, token = there.repository, there.here.mint(scope=SYNC)
@@ -64,7 +64,7 @@ async def test_a_peer_hears_where_we_stand_and_when_we_move_but_not_its_echo(
         assert (await theirs.of("root")).data == {"root_hash": head.root.hex(), "seq": head.seq}
 
 
-async def test_what_a_peer_takes_from_its_sender_is_told_with_the_next_sign_of_life(
+async def test_changes_a_peer_pulls_itself_are_reported_with_the_next_heartbeat(
     there: Served,
 ) -> None:
     node = there.here.node
@@ -106,7 +106,7 @@ async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there:
         assert len(stream.seen + await stream.rest()) <= 3
 
 
-async def test_hearts_beat(there: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stream_sends_heartbeats_with_the_node_clock(there: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sse, "BEAT_S", 0.05)
 
     async with there.listen("/sync/events") as stream:
@@ -116,5 +116,5 @@ async def test_hearts_beat(there: Served, monkeypatch: pytest.MonkeyPatch) -> No
             assert beat.data["clock"]["node_id"] == 7
 
 
-def test_a_node_id_that_is_none_is_refused(call: Browser) -> None:
+def test_invalid_node_id_is_rejected(call: Browser) -> None:
     assert call.status("GET", "/sync/events?node_id=x") == 400
