@@ -134,7 +134,7 @@ def test_a_peer_is_added_shown_with_the_status_and_removed(
     assert call.status("DELETE", url) == 404
 
 
-def test_what_is_said_of_a_link_is_changed(call: Browser, member: FakeMember) -> None:
+def test_peer_connection_settings_are_updated(call: Browser, member: FakeMember) -> None:
     member.links[9] = peer_state(9, "http://b", None)
     plain = {"label": None, "enabled": False, "bandwidth_limit": 200}
     body = {"sync_paths": ["/p/**"], "excludes": [], "direction": "pull", "compression": "gzip"}
@@ -146,7 +146,7 @@ def test_what_is_said_of_a_link_is_changed(call: Browser, member: FakeMember) ->
     assert member.asked == [plain | read, {}]
 
 
-def test_a_value_that_cannot_be_meant_is_refused_and_the_allowed_ones_are_named(
+def test_invalid_peer_setting_is_rejected_with_the_allowed_values(
     call: Browser, member: FakeMember
 ) -> None:
     member.links[9] = peer_state(9, "http://b", None)
@@ -170,7 +170,7 @@ def test_a_value_that_cannot_be_meant_is_refused_and_the_allowed_ones_are_named(
     assert (member.asked, list(member.links)) == ([], [9])
 
 
-def test_a_request_without_sense_is_refused(call: Browser, member: FakeMember) -> None:
+def test_malformed_request_is_rejected(call: Browser, member: FakeMember) -> None:
     for method, path, body, status in (
         ("POST", "peers", {}, 400),
         ("POST", "peers", {"address": ""}, 400),
@@ -211,7 +211,7 @@ def test_a_peer_may_leave(call: Browser, member: FakeMember) -> None:
     assert member.links == {}
 
 
-def test_a_trigger_may_force_or_be_for_one_peer_and_either_way(
+def test_trigger_accepts_force_peer_and_direction(
     call: Browser, member: FakeMember
 ) -> None:
     counts = dict.fromkeys(("peers_synced", "peers_failed", "peers_skipped"), 0)
@@ -225,7 +225,7 @@ def test_a_trigger_may_force_or_be_for_one_peer_and_either_way(
         assert (member.asked.pop(), member.asked) == (asked, []), query
 
 
-def test_a_peer_may_wake_us_says_where_it_answers_and_is_told_whether_we_pull(
+def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
     call: Browser, member: FakeMember
 ) -> None:
     token = call.here.mint(scope=SYNC)
@@ -247,7 +247,7 @@ def test_a_peer_may_wake_us_says_where_it_answers_and_is_told_whether_we_pull(
         assert member.addresses[-1] == heard, said
 
 
-def test_a_clock_probe_is_answered_with_two_readings_and_briefly_if_asked(common: Browser) -> None:
+def test_clock_probe_returns_two_readings_in_full_or_brief_form(common: Browser) -> None:
     token = common.here.mint(scope=SYNC)
     whole = common.json("POST", "/sync/clock", json={"t0": 5}, token=token)
     assert (whole["t0"], whole["node_id"]) == (5, 7)
@@ -290,7 +290,7 @@ def test_a_joining_node_is_given_the_key_and_becomes_a_peer(
     assert join(call).json()["new_peer_node_id"] > 0, "an AeorDB node joins without an id"
 
 
-def test_joins_are_limited_by_the_socket_and_not_by_a_header(call: Browser) -> None:
+def test_joins_are_rate_limited_by_socket_address_not_by_headers(call: Browser) -> None:
     for number, status in enumerate([400] * 5 + [429]):
         claimed = dict.fromkeys(("X-Forwarded-For", "X-Real-IP"), f"10.0.0.{number}")
         reply = join(call, {}, headers=claimed)
@@ -301,14 +301,14 @@ def test_joins_are_limited_by_the_socket_and_not_by_a_header(call: Browser) -> N
     assert reply.status_code == 400
 
 
-def test_thirty_joins_an_hour_are_enough(call: Browser) -> None:
+def test_joins_are_limited_to_thirty_an_hour(call: Browser) -> None:
     for status in [400] * 30 + [429]:
         call.here.wait(61_000)
         assert (reply := join(call, {})).status_code == status
     assert 60 < int(reply.headers["retry-after"]) <= 3600
 
 
-def test_without_auth_anybody_joins(start: Start) -> None:
+def test_without_auth_a_node_joins_through_localhost_without_a_token(start: Start) -> None:
     call = start(member=FakeMember(), is_open=True)
     assert join(call, headers={"Host": "localhost"}, token="").status_code == 200
     assert join(call, token="").status_code == 403
