@@ -48,7 +48,7 @@ def test_a_policy_is_made_changed_and_removed(call: Browser) -> None:
     assert (policies(call), call.status("DELETE", "/sync/policies?path=/photos")) == ([], 404)
 
 
-def test_what_cannot_be_meant_changes_nothing(call: Browser) -> None:
+def test_invalid_policy_changes_nothing(call: Browser) -> None:
     for body in (
         {},
         {"path": "/photos/*.jpg", "conflicts": "newest"},
@@ -77,7 +77,7 @@ def test_no_writers_mean_all_nodes_and_writers_nested_too_deeply_are_refused(
     assert len(policies(call)) == 4
 
 
-def test_a_folder_is_kept_on_some_nodes_and_what_may_lose_files_is_told(call: Browser) -> None:
+def test_placement_policy_warns_about_a_single_copy_or_an_unknown_zone(call: Browser) -> None:
     made = say(call, "/films", copies=2, zones=["attic"])
     assert (made["copies"], made["zones"], made["warnings"]) == (2, ["attic"], [])
     assert "on one node only" in say(call, "/films", copies="1")["warnings"][0]
@@ -88,7 +88,7 @@ def test_a_folder_is_kept_on_some_nodes_and_what_may_lose_files_is_told(call: Br
     assert (made["copies"], made["zones"], made["warnings"]) == (None, None, [])
 
 
-def test_a_writer_that_was_removed_is_told_from_its_successor(call: Browser) -> None:
+def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(call: Browser) -> None:
     call.repository.policies.change("/old", {"writers": (GONE,)}).result()
     assert say(call, "/new", writers=["nas"])["writers"] == [8]
     assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]
