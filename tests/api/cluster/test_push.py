@@ -113,7 +113,7 @@ BAD: dict[str, Item] = {
 
 
 @pytest.mark.parametrize("lie", BAD)
-def test_what_breaks_a_rule_is_refused_alone(node: Browser, lie: str) -> None:
+def test_invalid_entry_is_rejected_and_the_rest_is_applied(node: Browser, lie: str) -> None:
     page = entries(item(b"a", b"one"), BAD[lie], item(b"b", b"one"))
     offer(node, page)
     bring(node, chunk(b"one"))
@@ -123,7 +123,7 @@ def test_what_breaks_a_rule_is_refused_alone(node: Browser, lie: str) -> None:
     assert list(files(node.repository)) == ["/a", "/b"]
 
 
-def test_wrong_bytes_are_refused_alone_and_so_is_a_file_whose_chunk_cannot_come(
+def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(
     node: Browser,
 ) -> None:
     offer(node, BOTH)
@@ -135,7 +135,7 @@ def test_wrong_bytes_are_refused_alone_and_so_is_a_file_whose_chunk_cannot_come(
     assert files(node.repository) == {"/b": b"two"}
 
 
-def test_a_chunk_is_stored_only_if_its_sender_was_asked_for_it_and_comes_once(
+def test_unrequested_or_duplicate_chunk_is_rejected(
     node: Browser,
 ) -> None:
     offer(node, ONE)
@@ -146,7 +146,7 @@ def test_a_chunk_is_stored_only_if_its_sender_was_asked_for_it_and_comes_once(
     assert bring(node, chunk(b"one"), chunk(b"one")).status_code == 400
 
 
-def test_only_so_many_senders_are_waited_for_and_a_page_is_bounded(node: Browser) -> None:
+def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
     with patch.object(limits, "MAX_OFFERERS", 2):
         for sender in (1, 2, 3):
             offer(node, ONE, node_id=sender)
@@ -160,7 +160,7 @@ def test_only_so_many_senders_are_waited_for_and_a_page_is_bounded(node: Browser
     "stance",
     [PushPolicy(takes=False), PushPolicy(sync_paths=("/only/**",)), PushPolicy(excludes=("/a",))],
 )
-def test_what_this_node_does_not_take_is_passed_over(node: Browser, stance: PushPolicy) -> None:
+def test_entries_excluded_by_the_push_policy_are_skipped(node: Browser, stance: PushPolicy) -> None:
     member = node.here.node.member
     member.push_policy.return_value = stance
     reply = offer(node, ONE).json()
@@ -169,7 +169,7 @@ def test_what_this_node_does_not_take_is_passed_over(node: Browser, stance: Push
     assert member.links.by_node_id().status.note_offer.called == stance.takes
 
 
-def test_what_is_no_offer_or_no_chunks_or_comes_from_the_node_itself_is_refused(
+def test_malformed_offer_or_an_offer_from_the_node_itself_is_rejected(
     node: Browser,
 ) -> None:
     offers = [header()[:-1], entries() + END, header() + chunk(b"x") + END]
