@@ -26,7 +26,7 @@ def ask(call: Browser, token: str | None = None, **versions: dict[str, Any]) -> 
     return call.json("POST", "/sync/seen", json=body, token=token)
 
 
-def test_a_version_stands_also_in_a_conflict_until_it_is_replaced_or_deleted(
+def test_version_is_current_until_replaced_or_deleted_even_in_a_conflict(
     call: Browser,
 ) -> None:
     a, b = write(call, "/a", "1"), write(call, "/b", "1")
@@ -38,7 +38,7 @@ def test_a_version_stands_also_in_a_conflict_until_it_is_replaced_or_deleted(
     assert (ask(call, a=second)["stands"], ask(call, a=a)["past"]) == (["/a"], ["/a"])
 
 
-def test_what_was_not_given_out_for_a_path_was_never_seen_and_what_is_hidden_is_so(
+def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
     call: Browser,
 ) -> None:
     a, b = write(call, "/a", "1"), write(call, "/b", "1")
@@ -54,7 +54,7 @@ def test_what_was_not_given_out_for_a_path_was_never_seen_and_what_is_hidden_is_
     assert told == {"stands": ["/a"], "past": [], "hidden": ["/b", "/none"]}
 
 
-def test_a_forgotten_deletion_is_still_one_and_what_a_copy_knows_nothing_of_is_unseen() -> None:
+def test_version_status_distinguishes_pruned_deletions_from_unseen_versions() -> None:
     with closing(memory_repository()) as repository:
         first = put(repository, "/a", b"1")
         before, known = entry_at(repository, "/a"), repository.known()
@@ -67,7 +67,7 @@ def test_a_forgotten_deletion_is_still_one_and_what_a_copy_knows_nothing_of_is_u
     assert version_status(Entry((later,)), first.dot, (), {}) is VersionStatus.PAST
 
 
-def test_a_node_that_is_asked_by_another_one_asks_no_third(
+def test_request_from_a_peer_is_not_forwarded_to_other_peers(
     common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[str] = []
@@ -80,14 +80,14 @@ def test_a_node_that_is_asked_by_another_one_asks_no_third(
     assert asked == ["others"], "a folder client relies on this node to ask them"
 
 
-def test_too_many_are_refused(common: Browser) -> None:
+def test_too_many_versions_or_an_invalid_path_are_rejected(common: Browser) -> None:
     some = {f"/{number}": {"version": "1-1", "etag": "x"} for number in range(10_001)}
     assert common("POST", "/sync/seen", json={"versions": some}).status_code == 413
     broken = {"versions": {"a\0": {"version": "1-1", "etag": "x"}}}
     assert common("POST", "/sync/seen", json=broken).status_code == 400
 
 
-def test_a_content_that_a_path_once_had_is_older(call: Browser) -> None:
+def test_earlier_content_of_a_path_is_reported_as_older(call: Browser) -> None:
     def older(text: str, token: str | None = None) -> list[str]:
         contents = {"/a": content_hash(text.encode()).hex(), "/b": "", "/a/b": "no hash"}
         body = {"versions": {}, "contents": contents}
@@ -115,7 +115,7 @@ def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
     assert ask(call, **held)["confirmed"] == ["/d/a", "/d/e/b", "/d/z", "/top"]
 
 
-def test_a_later_confirmation_skips_live_files_and_tells_nothing_of_hidden_ones(
+def test_later_confirmation_skips_live_and_hidden_files(
     call: Browser,
 ) -> None:
     held = {name: write(call, f"/{name}", name) for name in ("live", "gone", "hidden")}
