@@ -13,7 +13,7 @@ from tests.support.repositories import put_many
 LARGE = ["/" + "x" * (MAX_OWN * 9 // 10)]
 
 
-def test_the_address_gives_what_was_chosen_to_the_same_key_and_for_a_while(call: Browser) -> None:
+def test_archive_url_works_only_for_the_same_key_and_expires(call: Browser) -> None:
     put_many(call.repository, ["/a/1.txt", "/a/2.txt", "/b/3.txt"])
     key, chosen = call.here.make_key()[0], {"paths": ["/a/2.txt", "/b/3.txt"]}
     url = call.json("POST", "/console/archives", json=chosen, token=key)["url"]
@@ -24,7 +24,7 @@ def test_the_address_gives_what_was_chosen_to_the_same_key_and_for_a_while(call:
     assert call.status("GET", url, token=key) == 404
 
 
-def test_what_the_archive_would_refuse_gets_no_address(call: Browser) -> None:
+def test_missing_or_hidden_path_gets_no_archive_url(call: Browser) -> None:
     put_many(call.repository, ["/open/1.txt", "/closed/1.txt"])
     key = call.here.key(("/open/**", "-r--l---"))
     for path in ("/open/none.txt", "/closed/1.txt"):
@@ -32,7 +32,7 @@ def test_what_the_archive_would_refuse_gets_no_address(call: Browser) -> None:
         assert (reply.status_code, path in reply.json()["error"]) == (404, True)
 
 
-def test_large_choices_end_older_ones_of_the_same_caller_and_none_of_others() -> None:
+def test_large_selection_evicts_only_older_ones_of_the_same_caller() -> None:
     chosen = DownloadSelections()
     other = chosen.keep(b"bob", ["/a", "/b"], 0)
     old, new = (chosen.keep(b"ada", LARGE, 0) for _ in range(2))
@@ -41,7 +41,7 @@ def test_large_choices_end_older_ones_of_the_same_caller_and_none_of_others() ->
     assert chosen.find(b"bob", other, 1) == ["/a", "/b"]
 
 
-def test_the_choices_of_all_callers_take_bounded_memory() -> None:
+def test_selections_of_all_callers_use_bounded_memory() -> None:
     chosen = DownloadSelections()
     for owner in range(MAX_HELD // MAX_OWN):
         chosen.keep(bytes([owner]), LARGE, 0)
