@@ -38,7 +38,7 @@ def test_a_link_signs_in_as_the_key_that_made_it_and_works_once(call: Browser) -
     assert "aeorsync console" in again.json()["error"]
 
 
-def test_a_link_ends_with_its_time_and_with_its_key(call: Browser) -> None:
+def test_link_expires_and_stops_working_when_its_key_is_revoked(call: Browser) -> None:
     key, record = call.here.make_key()
     late, revoked = make(call, key), make(call, key)
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
@@ -47,7 +47,7 @@ def test_a_link_ends_with_its_time_and_with_its_key(call: Browser) -> None:
     assert use(call, late).status_code == 401
 
 
-def test_who_is_signed_in_makes_links_for_other_browsers(call: Browser) -> None:
+def test_signed_in_browser_can_create_sign_in_links(call: Browser) -> None:
     key, _ = call.here.make_key()
     cookie = call("POST", "/console/session", json={"key": key}, token="").headers["set-cookie"]
     call.client.cookies.clear()
@@ -56,12 +56,12 @@ def test_who_is_signed_in_makes_links_for_other_browsers(call: Browser) -> None:
     assert use(call, made.json()["url"].partition("#sign-in=")[2]).status_code == 200
 
 
-def test_guessing_links_is_slowed_down(few_tries: Browser) -> None:
+def test_guessing_links_is_rate_limited(few_tries: Browser) -> None:
     assert [use(few_tries, f"{n}").status_code for n in range(11)] == [401] * 10 + [429]
     assert use(few_tries, make(few_tries, few_tries.here.make_key()[0])).status_code == 200
 
 
-def test_many_links_of_one_key_end_its_oldest_and_none_is_kept_as_it_is_used() -> None:
+def test_too_many_links_evict_the_oldest_and_codes_are_not_stored_in_plain() -> None:
     links, other, mine = SignInLinks(), uuid4(), uuid4()
     others = links.make(other, 0.0)
     assert others not in repr(links._links)
