@@ -17,13 +17,13 @@ STATIC = Path(str(files("aeorsync"))) / "console/static"
 NAMES = sorted(str(path.relative_to(STATIC)) for path in STATIC.rglob("*") if path.is_file())
 
 
-def test_the_address_of_a_node_leads_to_the_console(common: Browser) -> None:
+def test_root_url_redirects_to_the_console(common: Browser) -> None:
     for url in ("/", "/console"):
         reply = common("GET", url, token="")
         assert (reply.status_code, reply.headers["location"]) == (303, "/console/")
 
 
-def test_every_file_comes_with_a_type_that_browsers_take(
+def test_every_static_file_has_a_media_type_and_security_headers(
     common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(mimetypes.types_map, ".js", "text/plain")  # ignore system types
@@ -50,7 +50,7 @@ def test_a_file_that_did_not_change_is_not_sent_again(common: Browser) -> None:
     assert other.status_code == 200
 
 
-def test_files_are_compressed_for_those_who_can_read_that(common: Browser) -> None:
+def test_files_are_gzipped_if_the_client_accepts_it(common: Browser) -> None:
     packed = common("GET", "/console/js/main.js", headers={"Accept-Encoding": "br, gzip"})
     plain = common("GET", "/console/js/main.js", headers={"Accept-Encoding": "gzip;q=0"})
     assert packed.headers["content-encoding"] == "gzip"
@@ -59,7 +59,7 @@ def test_files_are_compressed_for_those_who_can_read_that(common: Browser) -> No
     assert int(packed.headers["content-length"]) < int(plain.headers["content-length"]) / 2
 
 
-def test_what_is_no_page_is_not_found_as_everywhere_and_pages_are_only_read(
+def test_unknown_page_is_not_found_and_pages_are_read_only(
     common: Browser,
 ) -> None:
     upwards = b"/..", b"/../static/index.html", b"/%2e%2e/x"
@@ -70,7 +70,7 @@ def test_what_is_no_page_is_not_found_as_everywhere_and_pages_are_only_read(
     assert (reply.status_code, reply.headers["allow"]) == (405, "GET, HEAD")
 
 
-async def test_while_a_node_starts_the_page_says_so_and_comes_again() -> None:
+async def test_startup_page_shows_progress_and_refreshes_itself() -> None:
     gate = StartupGate(FakeClock())
     gate.report("joining", "Asking <http://b> for admission.", 0.1)
     client = client_of(App(gate, ENDPOINTS, pages=PAGES))
@@ -91,7 +91,7 @@ async def test_without_a_console_there_is_no_such_page(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("place", ["/console/", "/s/-/"])
-def test_a_translation_is_one_file_and_goes_to_browsers_that_like_it(
+def test_translation_is_selected_by_accept_language(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str
 ) -> None:
     (texts := tmp_path / "console/static/texts").mkdir(parents=True)
