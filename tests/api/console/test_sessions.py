@@ -34,7 +34,7 @@ def ask(call: Browser, method: str, url: str, **fields: str) -> httpx.Response:
     return call(method, url, token="", headers=fields)
 
 
-def test_who_signs_in_gets_a_cookie_that_no_script_can_read(call: Browser) -> None:
+def test_sign_in_sets_an_http_only_cookie(call: Browser) -> None:
     text, record = call.here.make_key(label="laptop")
     reply = sign_in(call, text)
     assert reply.status_code == 200
@@ -58,7 +58,7 @@ def test_who_signs_in_gets_a_cookie_that_no_script_can_read(call: Browser) -> No
     assert told.json() == reply.json()
 
 
-def test_a_signed_in_browser_may_do_what_its_key_may_and_keeps_it_to_itself(call: Browser) -> None:
+def test_session_has_the_permissions_of_its_key_and_private_responses(call: Browser) -> None:
     put_many(call.repository, ["/open/a", "/shut/a"])
     text, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/open/**", "-r--l---"),))
     mine = cookie(sign_in(call, text))
@@ -73,13 +73,13 @@ def test_a_signed_in_browser_may_do_what_its_key_may_and_keeps_it_to_itself(call
     assert ask(call, "GET", "/files", **mine).status_code == 401
 
 
-def test_nobody_in_particular_is_told_null(common: Browser) -> None:
+def test_session_is_null_without_a_valid_cookie(common: Browser) -> None:
     for fields in ({}, {"Cookie": "aeorsync=x"}, {"Cookie": "aeorsync=aeor_r_" + "0" * 64}):
         reply = ask(common, "GET", "/console/session", **fields)
         assert (reply.status_code, reply.json()) == (200, None)
 
 
-def test_nobody_signs_in_without_a_good_key_or_from_another_site(common: Browser) -> None:
+def test_sign_in_rejects_bad_keys_and_cross_site_requests(common: Browser) -> None:
     for body, status in (
         ({}, 400),
         ({"key": ""}, 400),
@@ -96,7 +96,7 @@ def test_nobody_signs_in_without_a_good_key_or_from_another_site(common: Browser
     assert sign_in(common, text, Origin="http://node").status_code == 200
 
 
-def test_guessing_is_slowed_down_as_for_tokens(few_tries: Browser) -> None:
+def test_failed_sign_ins_share_the_rate_limit_of_token_logins(few_tries: Browser) -> None:
     text, _ = few_tries.here.make_key()
     wrong = text[:-8] + "0" * 8
     assert [sign_in(few_tries, wrong).status_code for _ in range(4)] == [401] * 3 + [429]
@@ -114,7 +114,7 @@ def test_signing_out_ends_the_session_and_not_only_the_cookie(common: Browser) -
     assert ask(common, "DELETE", "/console/session").status_code == 204
 
 
-def test_a_cookie_becomes_no_token_that_scripts_can_read_and_no_token_a_cookie(
+def test_session_cookies_and_tokens_are_not_interchangeable(
     common: Browser,
 ) -> None:
     mine = cookie(sign_in(common))
@@ -170,7 +170,7 @@ def test_the_cookie_counts_only_for_pages_of_this_node(
     assert ask(common, "GET", "/files", **mine, **fields).status_code == read
 
 
-def test_the_cookie_gives_way_to_any_other_bearer(common: Browser) -> None:
+def test_other_credentials_take_precedence_over_the_cookie(common: Browser) -> None:
     mine = cookie(sign_in(common))
     assert common("GET", "/files", token="nonsense", headers=mine).status_code == 401
     basic = {"Authorization": "Basic eDp5", **mine}
