@@ -11,14 +11,14 @@ from tests.api.conftest import Browser
 from tests.api.dav.conftest import LOCK, Dav, made_elsewhere, rows
 
 
-def test_a_file_is_new_or_replaced_also_by_who_read_nothing(call: Browser, dav: Dav) -> None:
+def test_put_creates_or_replaces_a_file_without_a_prior_read(call: Browser, dav: Dav) -> None:
     assert dav("PUT", "/a", b"1", agent="Ada").status_code == 201
     reply = dav("PUT", "/a", b"2", agent="Bob")
     assert (reply.status_code, call.read("/a"), conflicts(call)) == (204, b"2", [])
     assert reply.headers["etag"] == dav("GET", "/a").headers["etag"]
 
 
-def test_nothing_is_made_where_no_folder_is(call: Browser, dav: Dav) -> None:
+def test_missing_parent_folder_returns_409(call: Browser, dav: Dav) -> None:
     assert dav("PUT", "/d/a", b"1").status_code == 409
     assert dav("MKCOL", "/d/e").status_code == 409
     dav("PUT", "/a", b"1")
@@ -34,7 +34,7 @@ def test_a_folder_is_made_once_and_no_file_takes_its_place(dav: Dav) -> None:
     assert dav("MKCOL", "/e", "what is this?").status_code == 415
 
 
-def test_a_condition_that_does_not_hold_changes_nothing(call: Browser, dav: Dav) -> None:
+def test_failed_precondition_changes_nothing(call: Browser, dav: Dav) -> None:
     old = dav("PUT", "/a", b"1").headers["etag"]
     dav("PUT", "/a", b"2")
     assert dav("PUT", "/a", b"3", if_match=old).status_code == 412
@@ -46,13 +46,13 @@ def test_a_condition_that_does_not_hold_changes_nothing(call: Browser, dav: Dav)
     assert (call.read("/a"), call.read("/b")) == (b"3", None)
 
 
-def test_a_condition_that_makes_no_sense_is_ignored(dav: Dav) -> None:
+def test_malformed_if_none_match_is_ignored(dav: Dav) -> None:
     """Joplin sends this header with every request."""
     for method, path in (("PUT", "/a"), ("MKCOL", "/d"), ("PROPFIND", "/a"), ("GET", "/a")):
         assert dav(method, path, if_none_match="JoplinIgnore-123").status_code < 300
 
 
-def test_a_client_of_owncloud_states_date_and_checksum(call: Browser, dav: Dav) -> None:
+def test_owncloud_mtime_and_checksum_headers_are_honored(call: Browser, dav: Dav) -> None:
     right = f"SHA1:{hashlib.sha1(b'1', usedforsecurity=False).hexdigest()}"
     reply = dav("PUT", "/a", b"1", x_oc_mtime="1700000000", oc_checksum=right)
     assert reply.headers["x-oc-mtime"] == "accepted"
@@ -61,7 +61,7 @@ def test_a_client_of_owncloud_states_date_and_checksum(call: Browser, dav: Dav) 
     assert call.read("/a") == b"1"
 
 
-def test_a_body_that_finder_announced_longer_is_refused(call: Browser, dav: Dav) -> None:
+def test_body_shorter_than_finder_announced_is_rejected(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     request = call.client.build_request(
         "PUT", "/dav/a", content=b"12", headers={"x-expected-entity-length": "3"}
@@ -71,7 +71,7 @@ def test_a_body_that_finder_announced_longer_is_refused(call: Browser, dav: Dav)
     assert call.read("/a") == b"1"
 
 
-def test_what_somebody_else_wrote_meanwhile_stays_as_a_conflict(call: Browser, dav: Dav) -> None:
+def test_concurrent_write_by_another_client_is_kept_as_a_conflict(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"base", agent="Ada")
     dav("GET", "/a", agent="Bob")
     dav("PUT", "/a", b"Ada's", agent="Ada")
@@ -84,7 +84,7 @@ def test_what_somebody_else_wrote_meanwhile_stays_as_a_conflict(call: Browser, d
     assert {told["winner"]["size"], told["loser"]["size"]} == {10, 5}
 
 
-def test_who_empties_a_file_first_loses_nothing(call: Browser, dav: Dav) -> None:
+def test_truncating_a_file_keeps_its_previous_version(call: Browser, dav: Dav) -> None:
     """Explorer and Finder truncate first, and the network may fail before they send the text."""
     dav("PUT", "/a", b"text")
     dav("PUT", "/a", b"")
@@ -123,7 +123,7 @@ def test_a_copy_takes_a_folder_with_or_without_its_contents(call: Browser, dav: 
 
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
-def test_nothing_goes_where_it_cannot_be(call: Browser, dav: Dav, method: str) -> None:
+def test_invalid_destination_is_rejected(call: Browser, dav: Dav, method: str) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path, to in (("/d", "/d"), ("/d", "/d/x"), ("/d/a", "/d"), ("/", "/x"), ("/d", "/")):
@@ -137,7 +137,7 @@ def test_nothing_goes_where_it_cannot_be(call: Browser, dav: Dav, method: str) -
     ("name", "text"),
     [("host", "Files.Example"), ("host", "files.example:8443"), ("x-forwarded-for", "192.0.2.5")],
 )
-def test_a_move_behind_a_proxy_is_one_whatever_its_scheme(
+def test_move_behind_a_proxy_ignores_the_destination_scheme(
     call: Browser, dav: Dav, name: str, text: str
 ) -> None:
     dav("PUT", "/a b", b"1")
@@ -167,7 +167,7 @@ def test_a_limited_depth_neither_deletes_nor_moves_what_is_in_a_folder(
     assert dav(method, "/d", depth=0, destination="/e").is_success
 
 
-def test_a_deletion_or_move_of_a_symlink_leaves_what_it_leads_to(call: Browser, dav: Dav) -> None:
+def test_deleting_or_moving_a_symlink_leaves_its_target(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     link(call, "/l", "a")
     assert dav("MOVE", "/l", destination="/m").status_code == 201
@@ -184,7 +184,7 @@ def test_a_symlink_is_deleted_by_the_etag_that_it_shows(call: Browser, dav: Dav)
     assert (call.read("/a"), call.status("GET", "/links/l")) == (b"2", 404)
 
 
-def test_who_writes_or_locks_a_symlink_means_what_it_leads_to(call: Browser, dav: Dav) -> None:
+def test_put_and_lock_on_a_symlink_apply_to_its_target(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     link(call, "/l", "a")
     token = dav("LOCK", "/l", LOCK).headers["lock-token"]
@@ -198,7 +198,7 @@ def test_who_writes_or_locks_a_symlink_means_what_it_leads_to(call: Browser, dav
 @pytest.mark.parametrize(
     ("field", "text"), [("if_match", "{}"), ("holds", "[{}]"), ("if_match", "*")]
 )
-def test_who_names_an_etag_has_seen_its_file_and_who_names_a_star_has_not(
+def test_matching_etag_counts_as_a_read_but_a_wildcard_does_not(
     call: Browser, dav: Dav, field: str, text: str
 ) -> None:
     dav("PUT", "/a", b"1")
@@ -208,12 +208,12 @@ def test_who_names_an_etag_has_seen_its_file_and_who_names_a_star_has_not(
     assert conflicts(call) == (["/a"] if text == "*" else [])
 
 
-def test_a_name_that_no_file_can_have_is_not_permitted(dav: Dav) -> None:
+def test_invalid_file_name_is_forbidden(dav: Dav) -> None:
     assert dav("PUT", "/" + "x" * 256, b"1").status_code == 403
     assert dav("MKCOL", "/a%01b").status_code == 403
 
 
-def test_a_limited_key_is_told_what_it_may_not(call: Browser, dav: Dav) -> None:
+def test_restricted_key_gets_403_on_readable_paths_and_404_on_hidden_ones(call: Browser, dav: Dav) -> None:
     put(call, "/read/a", b"1")
     put(call, "/secret/a", b"1")
     key = call.here.key(("/read/**", "-r--l---"))
@@ -226,7 +226,7 @@ def test_a_limited_key_is_told_what_it_may_not(call: Browser, dav: Dav) -> None:
 
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
-def test_nothing_goes_anywhere_against_its_condition(call: Browser, dav: Dav, method: str) -> None:
+def test_move_and_copy_honor_if_match(call: Browser, dav: Dav, method: str) -> None:
     old = dav("PUT", "/a", b"1").headers["etag"]
     new = dav("PUT", "/a", b"2").headers["etag"]
     assert dav(method, "/a", destination="/b", if_match=old).status_code == 412
@@ -260,7 +260,7 @@ def test_a_copy_over_a_file_is_no_conflict_with_the_next_save(call: Browser, dav
     assert conflicts(call) == ["/doc"]
 
 
-def test_who_edits_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: Dav) -> None:
+def test_editing_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     link(call, "/l", "a")
     assert dav("COPY", "/l", destination="/copy").status_code == 201
@@ -269,7 +269,7 @@ def test_who_edits_the_copy_of_a_symlink_leaves_the_original(call: Browser, dav:
 
 
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
-def test_a_symlink_does_not_replace_what_it_leads_to(call: Browser, dav: Dav, method: str) -> None:
+def test_symlink_cannot_replace_its_own_target(call: Browser, dav: Dav, method: str) -> None:
     fill(call, "/d/a")
     link(call, "/l", "/d/a")
     for to in ("/d/a", "/d"):
