@@ -117,7 +117,7 @@ LONG_IF = {"if": "(Not <DAV:no-lock>)" * 100}
     ],
     ids=lambda value: str(value)[:12],
 )
-def test_a_long_request_needs_a_turn_and_a_short_one_does_not(
+def test_only_a_long_request_is_subject_to_the_concurrency_limit(
     call: Browser, dav: Dav, method: str, path: str, body: str, fields: dict[str, str]
 ) -> None:
     fill(call, "/d/a", "/d/b", "/d/c", "/d/d")
