@@ -31,7 +31,7 @@ def test_a_lock_keeps_others_out_until_it_is_ended(dav: Dav) -> None:
     assert dav("PUT", "/a", b"3").status_code == 204
 
 
-def test_a_lock_where_nothing_is_makes_an_empty_file(call: Browser, dav: Dav) -> None:
+def test_locking_a_missing_path_creates_an_empty_file(call: Browser, dav: Dav) -> None:
     reply = dav("LOCK", "/a", LOCK)
     assert (reply.status_code, call.read("/a")) == (201, b"")
     assert dav("LOCK", "/d/a", LOCK).status_code == 409
@@ -53,7 +53,7 @@ def test_a_lock_of_a_folder_covers_what_is_in_it(dav: Dav) -> None:
     assert dav("DELETE", "/d/a").status_code == 423
 
 
-def test_shared_locks_stand_beside_one_another(dav: Dav) -> None:
+def test_shared_locks_can_coexist(dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     first = dav("LOCK", "/a", SHARED).headers["lock-token"]
     assert dav("LOCK", "/a", SHARED).status_code == 200
@@ -62,7 +62,7 @@ def test_shared_locks_stand_beside_one_another(dav: Dav) -> None:
     assert dav("PUT", "/a", b"2", holds=first).status_code == 204
 
 
-def test_the_lock_of_another_key_is_no_key_to_it(call: Browser, dav: Dav) -> None:
+def test_lock_token_of_another_key_grants_no_access(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     token = dav("LOCK", "/a", LOCK).headers["lock-token"]
     other = call.here.key(("**", "crudl---"))
@@ -70,7 +70,7 @@ def test_the_lock_of_another_key_is_no_key_to_it(call: Browser, dav: Dav) -> Non
     assert dav("UNLOCK", "/a", lock_token=token, token=other).status_code == 403
 
 
-def test_a_lock_ends_by_itself_and_is_good_until_somebody_else_writes(
+def test_expired_lock_token_works_until_someone_else_writes(
     call: Browser, dav: Dav
 ) -> None:
     dav("PUT", "/a", b"1")
@@ -88,7 +88,7 @@ def test_a_lock_ends_by_itself_and_is_good_until_somebody_else_writes(
     assert call.read("/a") == b"Ada's"
 
 
-def test_who_asks_is_told_of_locks(dav: Dav) -> None:
+def test_lockdiscovery_reports_active_locks(dav: Dav) -> None:
     token = dav("LOCK", "/a", LOCK).headers["lock-token"]
     body = '<propfind xmlns="DAV:"><prop><lockdiscovery/></prop></propfind>'
     told = rows(dav("PROPFIND", "/a", body, depth=0))["/dav/a"][f"{DAV}lockdiscovery"]
@@ -130,7 +130,7 @@ def test_the_lock_of_a_hidden_file_changes_no_response_and_stays(
     assert dav("PUT", "/locked/d/secret", b"3", holds=token).status_code == 204
 
 
-def test_the_lock_of_a_revoked_key_ends(call: Browser, dav: Dav) -> None:
+def test_lock_is_released_when_its_key_is_revoked(call: Browser, dav: Dav) -> None:
     put(call, "/d/a", b"1")
     made = call.json("POST", "/auth/keys", json={"rules": [{"/d{,/**}": "crudl---"}]})
     dav("LOCK", "/d", LOCK, token=made["key"])
@@ -140,7 +140,7 @@ def test_the_lock_of_a_revoked_key_ends(call: Browser, dav: Dav) -> None:
     assert dav("PUT", "/d/a", b"2").status_code == 204
 
 
-def test_root_can_find_and_end_the_lock_of_any_key(call: Browser, dav: Dav) -> None:
+def test_root_can_find_and_release_the_lock_of_any_key(call: Browser, dav: Dav) -> None:
     dav("LOCK", "/a", LOCK, token=call.here.key(("**", "crudl---")))
     found = rows(dav("PROPFIND", "/a"))["/dav/a"][f"{DAV}lockdiscovery"]
     token = found.findtext(f".//{DAV}locktoken/{DAV}href")
@@ -183,7 +183,7 @@ def test_untagged_lock_tokens_of_children_count_for_their_folder(
     assert [send(tokens[2]), send(tokens[0]), send(*tokens[:2])] == [412, 423, status]
 
 
-def test_ended_locks_leave_room_for_new_ones(
+def test_expired_locks_do_not_count_toward_the_limit(
     call: Browser, dav: Dav, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "MAX_LOCKS", 2)
@@ -201,7 +201,7 @@ def test_a_malformed_lock_is_refused(dav: Dav) -> None:
         assert dav("PUT", "/a", b"1", **{"if": text}).status_code == 400
 
 
-def test_an_ended_lock_is_void_once_the_folder_above_is_locked(call: Browser, dav: Dav) -> None:
+def test_expired_lock_is_void_once_its_parent_folder_is_locked(call: Browser, dav: Dav) -> None:
     dav("MKCOL", "/d")
     ended = dav("LOCK", "/d/a", LOCK).headers["lock-token"]
     later(call, 3601)
