@@ -29,7 +29,7 @@ def color(dav: Dav, path: str) -> str | None:
     return properties[COLOR].text if COLOR in properties else None
 
 
-def test_what_a_client_notes_goes_with_the_file(dav: Dav) -> None:
+def test_dead_properties_follow_a_file_through_put_copy_and_move(dav: Dav) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     assert dav("PROPPATCH", "/d/a", update("<x:color>red</x:color>")).status_code == 207
@@ -59,7 +59,7 @@ def test_properties_of_a_temporary_file_survive_a_save_by_rename(
     assert color(dav, "/doc") == "blue"
 
 
-def test_a_file_made_anew_by_others_has_no_old_notes(call: Browser, dav: Dav) -> None:
+def test_recreated_file_has_no_old_properties(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     dav("PROPPATCH", "/a", update("<x:color>red</x:color>"))
     call("DELETE", "/files/a")
@@ -68,7 +68,7 @@ def test_a_file_made_anew_by_others_has_no_old_notes(call: Browser, dav: Dav) ->
     assert color(dav, "/a") is None
 
 
-def test_notes_that_are_set_at_the_same_time_are_all_kept(call: Browser, dav: Dav) -> None:
+def test_concurrently_set_properties_are_all_kept(call: Browser, dav: Dav) -> None:
     async def note_all() -> None:
         bodies = (update(f"<x:n{number}/>") for number in range(20))
         await asyncio.gather(*(ask("PROPPATCH", "/dav/a", content=body) for body in bodies))
@@ -79,7 +79,7 @@ def test_notes_that_are_set_at_the_same_time_are_all_kept(call: Browser, dav: Da
     assert sum("urn:x" in name for name in rows(dav("PROPFIND", "/a", depth=0))["/dav/a"]) == 20
 
 
-def test_a_file_keeps_its_notes_if_another_gets_some_while_it_moves(
+def test_move_keeps_properties_during_a_concurrent_proppatch_elsewhere(
     call: Browser, dav: Dav
 ) -> None:
     async def later(*values: object) -> None:
@@ -113,7 +113,7 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
         "<lastmodified>1700000000</lastmodified>",
     ],
 )
-def test_the_date_of_a_file_or_folder_is_set_under_each_of_its_names(
+def test_mtime_can_be_set_through_each_date_property(
     call: Browser, dav: Dav, told: str
 ) -> None:
     dav("MKCOL", "/d")
@@ -126,14 +126,14 @@ def test_the_date_of_a_file_or_folder_is_set_under_each_of_its_names(
     assert call.json("GET", "/sync/conflicts")["items"] == []
 
 
-def test_what_is_not_there_and_a_date_that_is_none_are_refused(dav: Dav) -> None:
+def test_missing_file_and_invalid_date_are_rejected(dav: Dav) -> None:
     assert dav("PROPPATCH", "/a", update("<x:color>red</x:color>")).status_code == 404
     dav("PUT", "/a", b"1")
     reply = dav("PROPPATCH", "/a", update("<lastmodified>yesterday</lastmodified>"))
     assert set(rows(reply, "409")["/dav/a"]) == {f"{DAV}lastmodified"}
 
 
-def test_there_is_room_for_so_many_notes(dav: Dav, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_total_size_of_dead_properties_is_limited(dav: Dav, monkeypatch: pytest.MonkeyPatch) -> None:
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
     monkeypatch.setattr(dead_properties, "MAX_TOTAL", 300)
