@@ -22,7 +22,7 @@ def test_the_root_and_a_missing_slash_are_the_same_folder(call: Browser, dav: Da
     assert dav("GET", "/").status_code == 200
 
 
-def test_a_listing_tells_what_clients_show(call: Browser, dav: Dav) -> None:
+def test_listing_has_size_dates_etag_and_resource_type(call: Browser, dav: Dav) -> None:
     put(call, "/d/ä & b.txt", b"text", mtime="1700000000000")
     fill(call, "/d/e/f")
     found = rows(dav("PROPFIND", "/d", depth=1))
@@ -74,7 +74,7 @@ def test_explorer_gets_short_rows_since_it_limits_the_size_of_a_listing(
     assert len(rows(dav("PROPFIND", "/a.txt", depth=0, agent=agent))["/dav/a.txt"]) == 8
 
 
-def test_what_is_asked_for_by_name_is_found_or_missing(call: Browser, dav: Dav) -> None:
+def test_named_properties_are_reported_as_found_or_missing(call: Browser, dav: Dav) -> None:
     fill(call, "/a")
     body = """<propfind xmlns="DAV:"><prop><getcontentlength/><getcontentlanguage/>
         <supportedlock/><lockdiscovery/><x xmlns="urn:y"/></prop></propfind>"""
@@ -103,11 +103,11 @@ def test_what_is_asked_for_by_name_is_found_or_missing(call: Browser, dav: Dav) 
         f'<propfind xmlns="DAV:"><prop><{"a" * 20_000}/></prop></propfind>',
     ],
 )
-def test_a_question_that_is_none_is_refused(common: Browser, body: str) -> None:
+def test_malformed_propfind_is_rejected(common: Browser, body: str) -> None:
     assert common.status("PROPFIND", "/dav/", content=body) == 400
 
 
-def test_a_file_is_read_whole_in_part_and_not_again(call: Browser, dav: Dav) -> None:
+def test_get_supports_ranges_and_conditional_requests(call: Browser, dav: Dav) -> None:
     put(call, "/a", b"0123456789", mtime="1700000000000")
     reply = dav("GET", "/a")
     date, tag = reply.headers["last-modified"], reply.headers["etag"]
@@ -119,7 +119,7 @@ def test_a_file_is_read_whole_in_part_and_not_again(call: Browser, dav: Dav) -> 
     assert dav("HEAD", "/a").headers["content-length"] == "10"
 
 
-def test_symlinks_are_what_they_lead_to(call: Browser, dav: Dav) -> None:
+def test_symlinks_appear_as_their_targets(call: Browser, dav: Dav) -> None:
     fill(call, "/real/a", "/b")
     for name, target in (("to_file", "b"), ("to_folder", "real"), ("lost", "nothing")):
         link(call, f"/{name}", target)
@@ -131,12 +131,12 @@ def test_symlinks_are_what_they_lead_to(call: Browser, dav: Dav) -> None:
     assert dav("GET", "/to_file").content == b"/b"
 
 
-def test_a_name_is_found_under_its_other_spelling(call: Browser, dav: Dav) -> None:
+def test_name_is_found_under_another_unicode_normalization(call: Browser, dav: Dav) -> None:
     fill(call, "/caf\u00e9/th\u00e9")
     assert dav("GET", "/cafe\u0301/the\u0301").content == "/caf\u00e9/th\u00e9".encode()
 
 
-def test_a_limited_key_finds_the_way_to_its_folder(call: Browser, dav: Dav) -> None:
+def test_restricted_key_can_list_the_ancestors_of_its_folder(call: Browser, dav: Dav) -> None:
     fill(call, "/assets/a", "/secret/b")
     key = call.here.key(("/assets/**", "-r--l---"))
     assert set(rows(dav("PROPFIND", "/", depth=1, token=key))) == {"/dav/", "/dav/assets/"}
@@ -146,7 +146,7 @@ def test_a_limited_key_finds_the_way_to_its_folder(call: Browser, dav: Dav) -> N
     assert found == {"/dav/assets/": {}}
 
 
-def test_everybody_is_asked_for_a_password_and_nothing_else(call: Browser, dav: Dav) -> None:
+def test_only_basic_authentication_is_offered(call: Browser, dav: Dav) -> None:
     for agent in ("davfs2/1.6", "Mozilla/5.0 (compatible; an app)"):
         reply = dav("PROPFIND", "/", agent=agent, token="")
         assert reply.status_code == 401
@@ -155,7 +155,7 @@ def test_everybody_is_asked_for_a_password_and_nothing_else(call: Browser, dav: 
     assert call.status("PROPFIND", "/dav/", headers=basic(key)) == 207
 
 
-def test_the_methods_are_told_and_windows_is_greeted_at_the_root_too(call: Browser) -> None:
+def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: Browser) -> None:
     told = call("OPTIONS", "/dav/").headers
     assert told["dav"].startswith("1, 2, 3,")
     assert {"PROPFIND", "LOCK", "MOVE"} <= set(told["allow"].split(", "))
