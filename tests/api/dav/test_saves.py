@@ -216,7 +216,7 @@ def from_address(call: Browser, address: str, key: str) -> Callable[..., int]:
     )
 
 
-def test_a_client_is_its_key_whatever_its_address(call: Browser) -> None:
+def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
     key, _ = call.here.make_key()
     home, train = (from_address(call, one, key) for one in ("192.0.2.5", "198.51.100.7"))
     assert [home("PUT", b"1"), train("PUT", b"2"), home("PUT", b"3")] == [201, 204, 204]
@@ -304,7 +304,7 @@ def test_stored_reads_confirm_no_guess_at_a_path_or_content_without_the_key(
         assert read.seen.content != digest(known, sight.winner.content.hash)
 
 
-def test_a_key_is_the_same_client_as_a_password_and_as_a_bearer(call: Browser, dav: Dav) -> None:
+def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(call: Browser, dav: Dav) -> None:
     key, _ = call.here.make_key()
     put(call, "/doc", b"first")
     password = b64encode(f"bob:{key}".encode()).decode()
