@@ -14,7 +14,7 @@ def statuses(call: Browser, *changes: dict[str, Any]) -> list[int]:
     return [one["status"] for one in reply.raise_for_status().json()["results"]]
 
 
-def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
+def test_failed_change_does_not_block_the_others(call: Browser) -> None:
     fill(call, "/a", "/b", "/c", "/d/e", "/f/g")
     assert statuses(
         call,
@@ -43,7 +43,7 @@ def test_what_fails_keeps_no_other_change_back(call: Browser) -> None:
         ([{"op": "delete", "path": "/a"}] * limits.MAX_BATCH, 413),
     ],
 )
-def test_a_batch_that_makes_no_sense_changes_nothing(
+def test_invalid_batch_changes_nothing(
     still: Browser, others: list[dict[str, Any]], status: int
 ) -> None:
     changes = [{"op": "delete", "path": "/a"}, *others]
