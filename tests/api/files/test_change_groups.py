@@ -88,7 +88,7 @@ def test_repeated_copies_of_a_large_directory_stay_out_of_the_writer_thread(
     assert {is_in_writer for _, is_in_writer in walks} == {False}
 
 
-def test_parallel_changes_of_large_directories_wait_for_their_callers_turn(call: Browser) -> None:
+def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: Browser) -> None:
     make_directory(call, "/d", LARGE)
     running, counts, run_apart = [], [], call.repository.run_apart
 
