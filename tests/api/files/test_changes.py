@@ -6,7 +6,7 @@ from tests.api.asking import fill, later, link, listed, put, unchanged
 from tests.api.conftest import Browser
 
 
-def test_a_file_is_deleted_and_a_symlink_without_what_it_points_at(call: Browser) -> None:
+def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: Browser) -> None:
     fill(call, "/d/a")
     link(call, "/l", "d/a")
     reply = call("DELETE", "/files/l")
@@ -18,7 +18,7 @@ def test_a_file_is_deleted_and_a_symlink_without_what_it_points_at(call: Browser
     assert call.status("DELETE", "/files/d/a") == 404
 
 
-def test_a_folder_is_deleted_only_when_empty_or_asked_for_all(call: Browser) -> None:
+def test_non_empty_folder_is_deleted_only_with_recursive(call: Browser) -> None:
     fill(call, "/d/a", "/d/e/b", "/x")
     reply = call("DELETE", "/files/d")
     assert reply.status_code == 400
@@ -32,7 +32,7 @@ def test_a_folder_is_deleted_only_when_empty_or_asked_for_all(call: Browser) -> 
 
 
 @pytest.mark.parametrize(("method", "body"), [("DELETE", None), ("PATCH", {"to": "/b"})])
-def test_a_change_can_demand_what_was_seen(call: Browser, method: str, body: object) -> None:
+def test_delete_and_move_honor_if_match(call: Browser, method: str, body: object) -> None:
     old, new = (put(call, "/a", data).headers["etag"] for data in (b"1", b"2"))
     assert call.status(method, "/files/a", json=body, headers={"If-Match": old}) == 412
     assert call.status(method, "/files/a", json=body, headers={"If-Match": new}) == 200
@@ -46,7 +46,7 @@ def test_a_deletion_of_an_older_version_keeps_the_newer_one(call: Browser) -> No
     assert (reply.content, reply.headers["x-aeorsync-conflict"]) == (b"2", "true")
 
 
-def test_files_symlinks_and_folders_are_moved_with_all_they_have(call: Browser) -> None:
+def test_move_preserves_content_and_metadata(call: Browser) -> None:
     born = put(call, "/a", mode="755", mtime="1").json()["created_at"]
     link(call, "/l", "../x")
     reply = call("PATCH", "/files/a", json={"to": "/d/e/b"})
@@ -61,7 +61,7 @@ def test_files_symlinks_and_folders_are_moved_with_all_they_have(call: Browser) 
     assert (moved.headers["x-aeorsync-mode"], moved.headers["x-aeorsync-mtime"]) == ("755", "1")
 
 
-def test_a_move_takes_the_place_of_something_only_if_asked(call: Browser) -> None:
+def test_move_overwrites_only_with_replace(call: Browser) -> None:
     fill(call, "/a", "/b", "/d/e")
     later(call, 2)  # short-lived versions are not kept
     assert call.status("PATCH", "/files/a", json={"to": "/b"}) == 409
@@ -74,7 +74,7 @@ def test_a_move_takes_the_place_of_something_only_if_asked(call: Browser) -> Non
     assert sorted(one["end"] for one in kept) == ["deleted", "replaced"]
 
 
-def test_a_folder_is_made_with_those_above_it_and_once(call: Browser) -> None:
+def test_mkdir_creates_parents_and_is_idempotent(call: Browser) -> None:
     reply = call("POST", "/files/mkdir", json={"path": "d/e/f"})
     assert reply.status_code == 201
     assert reply.json() == {"path": "/d/e/f", "entry_type": 3, "created": True}
@@ -85,7 +85,7 @@ def test_a_folder_is_made_with_those_above_it_and_once(call: Browser) -> None:
     assert listed(call, depth=-1) == ["/d/e/f/a"]
 
 
-def test_files_and_folders_are_copied_into_a_folder_and_each_fails_alone(call: Browser) -> None:
+def test_copy_into_a_folder_reports_errors_per_source(call: Browser) -> None:
     fill(call, "/a", "/d/b", "/d/e/c")
     reply = call("POST", "/files/copy", json={"paths": ["/a", "d"], "destination": "/to"})
     assert reply.json() == {"copied": ["/to/a", "/to/d", "/to/d/b", "/to/d/e", "/to/d/e/c"]}
@@ -96,7 +96,7 @@ def test_files_and_folders_are_copied_into_a_folder_and_each_fails_alone(call: B
     assert [error.partition(": ")[0] for error in reply.json()["errors"]] == sources[1:4]
 
 
-def test_one_path_is_copied_to_exactly_another(call: Browser) -> None:
+def test_exact_copy_uses_the_destination_as_the_new_path(call: Browser) -> None:
     fill(call, "/plan.txt", "/d/b", "/d/e/c")
 
     def copy(path: str, to: str, **more: bool) -> tuple[int, object]:
@@ -147,7 +147,7 @@ MOVE, MKDIR, COPY = "PATCH /files/a", "POST /files/mkdir", "POST /files/copy"
     ],
     ids=lambda value: str(value)[:60],
 )
-def test_what_makes_no_sense_changes_nothing(
+def test_invalid_request_changes_nothing(
     still: Browser, line: str, body: object, status: int
 ) -> None:
     assert still.status(*line.split(), json=body) == status
@@ -157,7 +157,7 @@ def test_the_body_of_a_move_is_limited(still: Browser) -> None:
     assert still.status("PATCH", "/files/a", content=b'{"to": "/x"}' + b" " * 65_536) == 413
 
 
-def test_a_copy_into_a_folder_above_it_has_what_was_there_before(call: Browser) -> None:
+def test_copy_into_an_ancestor_reads_the_state_before_the_copy(call: Browser) -> None:
     fill(call, "/a/a/x", "/a/a/a/x")
     assert call.status("POST", "/files/copy", json={"paths": ["/a/a"], "destination": "/"}) == 200
     assert (call.read("/a/x"), call.read("/a/a/x")) == (b"/a/a/x", b"/a/a/a/x")
