@@ -39,7 +39,7 @@ def test_a_file_is_served_with_all_its_headers(call: Browser) -> None:
     assert {**head.headers, "x-request-id": ""} == {**reply.headers, "x-request-id": ""}
 
 
-def test_a_browser_that_shows_a_text_is_told_that_it_is_utf_8(call: Browser) -> None:
+def test_utf_8_text_is_served_to_browsers_with_a_charset(call: Browser) -> None:
     page = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
     for data, stored, shown in (
         ("Grüße".encode(), "text/plain", "text/plain; charset=utf-8"),
@@ -84,7 +84,7 @@ def test_head_tells_a_folder_from_a_file(still: Browser, path: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/files/no", "/files/no/", "/files/a/", "/files/a/b"])
-def test_what_is_not_there_is_not_found(still: Browser, path: str) -> None:
+def test_missing_path_is_not_found(still: Browser, path: str) -> None:
     assert problem(still("GET", path)) == (404, "NOT_FOUND")
     head = still("HEAD", path)
     assert (head.status_code, head.content) == (404, b"")
@@ -107,7 +107,7 @@ def test_one_range_of_bytes_is_served(call: Browser) -> None:
         assert reply.headers["content-length"] == str(stop - start)
 
 
-def test_any_other_range_is_answered_with_the_whole_or_with_the_size(call: Browser) -> None:
+def test_unsupported_range_returns_the_whole_file_and_unsatisfiable_416(call: Browser) -> None:
     for data, ignored, beyond in ((b"hello", "0-1,3-4", "5-"), (b"", "0-", "1-")):
         put(call, "/a", data)
         reply = call("GET", "/files/a", headers={"Range": f"bytes={ignored}"})
@@ -117,7 +117,7 @@ def test_any_other_range_is_answered_with_the_whole_or_with_the_size(call: Brows
         assert reply.headers["content-range"] == f"bytes */{len(data)}"
 
 
-def test_who_has_a_file_is_told_so_and_gets_parts_only_of_that(call: Browser) -> None:
+def test_if_none_match_if_range_and_if_match_are_honored(call: Browser) -> None:
     tag = put(call, "/a", b"hello").headers["etag"]
     for method, field in (("GET", tag), ("GET", f'"x", W/{tag}'), ("GET", "*"), ("HEAD", tag)):
         reply = call(method, "/files/a", headers={"If-None-Match": field})
@@ -155,7 +155,7 @@ def test_the_loser_of_a_conflict_can_be_read(call: Browser) -> None:
         ("&".join(f"a{at}=1" for at in range(70)), 400),
     ],
 )
-def test_a_query_is_read_strictly(still: Browser, query: str, status: int) -> None:
+def test_query_parameters_are_validated(still: Browser, query: str, status: int) -> None:
     assert still.status("GET", f"/files/a?{query}") == status
 
 
@@ -174,7 +174,7 @@ def test_a_symlink_is_followed(call: Browser) -> None:
     assert listed(call, "/folder") == listed(call, "/folder/") == ["/d/l", "/d/real.txt"]
 
 
-def test_a_symlink_can_be_seen_itself(call: Browser) -> None:
+def test_nofollow_returns_the_symlink_itself(call: Browser) -> None:
     link(call, "/l", "../x y/é")
     reply = call("GET", "/files/l?nofollow=true")
     body = reply.json()
@@ -186,7 +186,7 @@ def test_a_symlink_can_be_seen_itself(call: Browser) -> None:
     assert head.headers["x-aeordb-link-target"] == "../x%20y/%C3%A9"
 
 
-def test_only_so_many_symlinks_are_followed(call: Browser) -> None:
+def test_symlink_chain_length_is_limited(call: Browser) -> None:
     put(call, "/l0", b"end")
     for at in range(33):
         link(call, f"/l{at + 1}", f"l{at}")
@@ -194,7 +194,7 @@ def test_only_so_many_symlinks_are_followed(call: Browser) -> None:
     assert call.status("GET", "/files/l33") == 400
 
 
-def test_a_symlink_that_leads_nowhere_is_not_read_but_tells_what_it_is(call: Browser) -> None:
+def test_dangling_or_looping_symlink_fails_get_but_answers_head(call: Browser) -> None:
     link(call, "/around", "l")
     link(call, "/chain", "gone/too")
     nowhere = ("nowhere", "../../etc/passwd", "/chain", "a\u200b/../..")
