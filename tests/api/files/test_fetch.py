@@ -36,7 +36,7 @@ def test_paths_give_an_object_of_files_by_their_paths(call: Browser) -> None:
     assert call.json("POST", "/files/fetch", json={"paths": []}) == {}
 
 
-def test_items_say_what_they_are_and_how_much_of_it(call: Browser) -> None:
+def test_items_report_their_id_range_and_truncation(call: Browser) -> None:
     stored = put(call, "/a", TEXT.encode()).json()
     found = one(call, {"path": "/a", "id": 7, "content_hash": stored["content_hash"]})
     assert (found["id"], found["content"], found["truncated"]) == (7, TEXT, False)
@@ -73,7 +73,7 @@ def test_a_pointer_gives_one_value_of_a_document(call: Browser) -> None:
         assert fetch(call, item).status_code == status
 
 
-def test_long_texts_and_other_bytes_come_whole_wherever_pieces_end(call: Browser) -> None:
+def test_large_text_and_binary_files_are_encoded_intact_across_chunks(call: Browser) -> None:
     text, data = 'é€😀\\"\n' * 100_000, random.Random(1).randbytes(2 * limits.MIB + 1)
     put(call, "/text", text.encode())
     put(call, "/data", data)
@@ -102,14 +102,14 @@ def test_long_texts_and_other_bytes_come_whole_wherever_pieces_end(call: Browser
     ],
     ids=str,
 )
-def test_what_is_missing_wrong_or_too_much_refuses_all(
+def test_missing_invalid_or_oversized_item_fails_the_whole_request(
     still: Browser, monkeypatch: pytest.MonkeyPatch, body: object, status: int
 ) -> None:
     monkeypatch.setattr(limits, "MAX_FETCH_ITEMS", 2)
     assert still.status("POST", "/files/fetch", json=body) == status
 
 
-def test_errors_can_be_told_item_by_item(call: Browser) -> None:
+def test_continue_on_error_reports_errors_per_item(call: Browser) -> None:
     put(call, "/d/a", b"12345")
     reply = fetch(
         call,
@@ -132,7 +132,7 @@ def test_errors_can_be_told_item_by_item(call: Browser) -> None:
 @pytest.mark.parametrize(
     "span", [{"mode": "lines", "start": 9, "end": 10}, {"mode": "json_pointer", "pointer": "/0"}]
 )
-def test_what_is_looked_through_is_bounded_although_little_is_sent(
+def test_bytes_scanned_are_limited_even_if_few_are_returned(
     call: Browser, monkeypatch: pytest.MonkeyPatch, span: dict[str, Any]
 ) -> None:
     put(call, "/d/a", b"[1,\n2,\n3]")
@@ -143,7 +143,7 @@ def test_what_is_looked_through_is_bounded_although_little_is_sent(
     assert fetch(call, *[item] * 3, max_bytes=20).status_code == 413
 
 
-def test_links_are_followed_and_the_past_can_be_fetched(call: Browser) -> None:
+def test_fetch_follows_symlinks_and_reads_snapshots(call: Browser) -> None:
     put(call, "/d/a", b"old")
     link(call, "/l", "/d/a")
     snapshot(call, "s")
