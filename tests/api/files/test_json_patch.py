@@ -33,14 +33,14 @@ def test_a_patch_changes_what_it_names_and_leaves_the_rest(call: Browser) -> Non
     assert reply.json()["size"] == len(told.content)
 
 
-def test_a_patch_of_nothing_makes_the_document_and_says_so(call: Browser) -> None:
+def test_patch_of_a_missing_file_creates_it_with_201(call: Browser) -> None:
     reply = patch(call, '{"a": 1, "b": null}', "/files/new/x")
     assert (reply.status_code, reply.json()["content_type"]) == (201, "application/json")
     assert call.read("/new/x") == b'{"a":1}'
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_what_windows_saved_patches_and_is_patched_and_keeps_its_type(
+def test_patch_accepts_byte_order_marks_and_keeps_the_content_type(
     call: Browser, encoding: str
 ) -> None:
     put(call, "/x", '{"a":"ü"}'.encode(encoding), content_type="application/geo+json")
@@ -69,7 +69,7 @@ def test_conditions_are_honoured(call: Browser) -> None:
     assert patch(call, '{"a":3}', **{"if-match": new}).status_code == 200
 
 
-def test_a_patch_of_an_older_version_stays_beside_what_came_since(call: Browser) -> None:
+def test_patch_of_one_conflict_version_keeps_the_other(call: Browser) -> None:
     base = store(call, '{"a":1,"b":1}').headers["etag"]
     first = store(call, '{"a":2,"b":1}', base=base)
     second = store(call, '{"a":1,"b":2}', base=base)
@@ -94,11 +94,11 @@ def test_a_patch_of_an_older_version_stays_beside_what_came_since(call: Browser)
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_what_cannot_be_patched_stays(still: Browser, path: str, body: str, status: int) -> None:
+def test_invalid_patch_or_target_changes_nothing(still: Browser, path: str, body: str, status: int) -> None:
     assert patch(still, body, f"/files/{path}").status_code == status
 
 
-def test_what_is_too_long_is_refused(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_patch_document_or_result_is_rejected(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "MAX_PATCH", 100)
     assert patch(call, '{"a":"' + "x" * 100 + '"}').status_code == 413
     store(call, '{"a":"' + "x" * 50 + '"}')
@@ -108,7 +108,7 @@ def test_what_is_too_long_is_refused(call: Browser, monkeypatch: pytest.MonkeyPa
     assert call.json("GET", URL) == {"a": "x" * 100}
 
 
-def test_patches_at_the_same_time_all_count(call: Browser) -> None:
+def test_concurrent_patches_are_all_applied(call: Browser) -> None:
     async def all_at_once() -> list[Response]:
         sent = (call.client.patch(URL, json={n: n}, headers=TYPE) for n in "abcdefgh")
         return await asyncio.gather(*sent)
@@ -117,7 +117,7 @@ def test_patches_at_the_same_time_all_count(call: Browser) -> None:
     assert call.json("GET", URL) == {n: n for n in "abcdefgh"}
 
 
-def test_what_others_write_meanwhile_is_patched_too(
+def test_patch_is_retried_after_a_concurrent_write(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store(call, '{"a":1}')
