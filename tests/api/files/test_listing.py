@@ -27,7 +27,7 @@ def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: Brow
     assert listed(call, "/d/") == listed(call, "/d")
 
 
-def test_a_row_tells_all_about_a_file_a_symlink_or_a_folder(call: Browser) -> None:
+def test_row_has_all_metadata_of_a_file_symlink_or_folder(call: Browser) -> None:
     assert call.json("GET", "/files") == {"items": [], "total": 0, "limit": None, "offset": 0}
     stored = put(call, "/a.txt", b"hello", mtime="1500.75", mode="755").json()
     link(call, "/l", "../x")
@@ -56,7 +56,7 @@ def test_the_root_can_be_listed_in_any_spelling(still: Browser, path: bytes) -> 
     assert still.raw("GET", path).json()["total"] == 4
 
 
-def test_the_system_and_its_like_are_not_listed(call: Browser) -> None:
+def test_system_and_config_folders_are_not_listed(call: Browser) -> None:
     fill(call, "/.aeordb-config/cors.json", "/.hidden", "/d/.aeordb-x")
     call.here.make_key()
     assert listed(call) == ["/d", "/.hidden"]
@@ -72,7 +72,7 @@ def test_a_depth_lists_the_files_below(call: Browser) -> None:
     assert listed(call, "/d", depth=-1) == listed(call, "/d", depth=999) == below
 
 
-def test_a_glob_chooses(call: Browser) -> None:
+def test_glob_filters_the_listing(call: Browser) -> None:
     texts = ["/a.txt", "/b.txt", "/d/c.txt"]
     fill(call, *texts)
     assert listed(call, glob="*.txt", depth=0) == texts[:2]
@@ -83,7 +83,7 @@ def test_a_glob_chooses(call: Browser) -> None:
     assert listed(call, glob="nothing", depth=-1) == []
 
 
-def test_a_page_is_a_part_and_tells_of_the_whole(still: Browser) -> None:
+def test_limit_and_offset_select_a_page_and_total_counts_all_rows(still: Browser) -> None:
     reply = still.json("GET", "/files", params={"limit": 2, "offset": 1})
     assert [item["name"] for item in reply["items"]] == ["a", "b"]
     assert (reply["total"], reply["limit"], reply["offset"]) == (4, 2, 1)
@@ -117,7 +117,7 @@ def test_rows_are_sorted_as_asked(call: Browser) -> None:
     ],
     ids=lambda query: query[:30],
 )
-def test_options_that_make_no_sense_are_refused(still: Browser, query: str) -> None:
+def test_invalid_listing_options_are_rejected(still: Browser, query: str) -> None:
     assert problem(still("GET", f"/files?{query}")) == (400, "INVALID_INPUT")
 
 
@@ -142,7 +142,7 @@ def test_files_and_folders_are_found_at_any_depth(call: Browser) -> None:
     assert listed(call, name="photo", sort="size", order="desc") == [found[0], *found[:0:-1]]
 
 
-def test_case_and_the_composition_of_letters_do_not_matter(call: Browser) -> None:
+def test_name_search_ignores_case_and_unicode_normalization(call: Browser) -> None:
     names = ["Straße", "caf\u00e9", "cafe\u0301", "ЗАМЕТКИ", "a b&c=d%", "[x]*", "cafe"]
     paths = [f"/d/{name}" for name in names]
     put_many(call.repository, paths)
@@ -152,7 +152,7 @@ def test_case_and_the_composition_of_letters_do_not_matter(call: Browser) -> Non
         assert set(named(call, "", text, 9)) == set(paths[1:3])
 
 
-def test_words_are_found_in_any_order_and_stars_stand_for_anything(call: Browser) -> None:
+def test_words_match_in_any_order_and_support_wildcards(call: Browser) -> None:
     fill(call, "/2026/beach.JPG", "/2026/Beach/1.jpg", "/old/beach 2026.png", "/old/a.jpg.txt")
     for words, found in {
         "2026 beach": ["/2026/Beach", "/2026/beach.JPG", "/old/beach 2026.png"],
@@ -165,7 +165,7 @@ def test_words_are_found_in_any_order_and_stars_stand_for_anything(call: Browser
         assert listed(call, words=words, after="") == found, words
 
 
-def test_a_search_can_be_combined_and_asked_of_the_past(call: Browser) -> None:
+def test_name_search_combines_with_glob_and_snapshot(call: Browser) -> None:
     fill(call, "/a/note.txt", "/a/note.md")
     snapshot(call, "s")
     assert call.status("DELETE", "/files/a/note.md") == 200
@@ -174,7 +174,7 @@ def test_a_search_can_be_combined_and_asked_of_the_past(call: Browser) -> None:
     assert listed(call, name="") == ["/a"]
 
 
-def test_what_one_may_not_see_is_not_found(call: Browser) -> None:
+def test_name_search_omits_hidden_paths(call: Browser) -> None:
     fill(call, "/open/secret plan", "/closed/secret/x", "/secret/way/to", "/secret/other/secret")
     rules = (KeyRule("/open/**", "-r--l---"), KeyRule("/secret/way/**", "-r--l---"))
     user = call.here.make_user(rules=rules)
@@ -200,7 +200,7 @@ NAMES = st.lists(st.text("abAB\u00e9\u0301", min_size=1, max_size=3), min_size=1
 @given(
     files=st.sets(NAMES.map(tuple), max_size=12), text=st.text("ab\u00e9", min_size=1, max_size=2)
 )
-def test_every_name_is_judged_once_wherever_a_page_begins(
+def test_name_filter_yields_each_match_once_from_any_page_start(
     entry: bytes, files: set[tuple[str, ...]], text: str
 ) -> None:
     keys = sorted("\0".join(names).encode() for names in files)
@@ -232,7 +232,7 @@ def many(call: Browser, monkeypatch: pytest.MonkeyPatch) -> Browser:
     return call
 
 
-def test_a_long_listing_says_what_a_short_one_says(
+def test_long_listing_matches_a_short_listing(
     many: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kinds = cycle(["", "depth=-1", "depth=-1&glob=*4*"])
@@ -286,7 +286,7 @@ def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
     assert len(sorted_anew) == 4
 
 
-def test_who_reads_for_long_is_told_what_is_there_by_then(
+def test_listing_uses_the_current_tree_once_its_view_has_expired(
     many: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(listing, "HOLD_S", -1.0)
@@ -306,7 +306,7 @@ def test_a_long_listing_of_a_snapshot_shows_the_snapshot(
     assert listed(many, "/d", snapshot="s") == before != listed(many, "/d")
 
 
-def test_nothing_is_held_once_a_listing_was_sent_or_refused(
+def test_listing_releases_memory_and_pins_when_sent_or_refused(
     many: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = many.here.node
