@@ -32,7 +32,7 @@ def told(items: list[dict[str, str]]) -> dict[str, str]:
     return {item["path"]: item["mode"] for item in items if "mode" in item}
 
 
-def test_listings_queries_changes_and_archives_tell_the_mode_that_get_tells(
+def test_listings_queries_diffs_and_archives_report_the_same_mode_as_head(
     call: Browser, files: dict[str, str]
 ) -> None:
     heads = {path: call("HEAD", f"/files{path}").headers["x-aeorsync-mode"] for path in files}
@@ -61,7 +61,7 @@ def test_listings_queries_changes_and_archives_tell_the_mode_that_get_tells(
     assert modes == {**files, "/m": "755", "/m/link": "777"}
 
 
-def test_a_copy_a_new_name_and_a_restored_file_have_the_mode_of_the_first(
+def test_copy_move_and_restore_preserve_the_mode(
     call: Browser, files: dict[str, str]
 ) -> None:
     call("POST", "/files/copy", json={"paths": ["/m"], "destination": "/copies"})
