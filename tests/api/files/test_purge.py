@@ -9,7 +9,7 @@ from tests.api.asking import put, snapshot
 from tests.api.conftest import EACH_STORE, Browser
 
 
-def test_a_dry_run_tells_and_changes_nothing(call: Browser) -> None:
+def test_dry_run_reports_the_effect_and_changes_nothing(call: Browser) -> None:
     put(call, "/a/secret", b"hunter2")
     put(call, "/copy", b"hunter2")
     snapshot(call, "monday")
@@ -27,7 +27,7 @@ def test_a_dry_run_tells_and_changes_nothing(call: Browser) -> None:
     assert call.json("GET", "/system/purges") == {"items": []}
 
 
-def test_what_was_purged_cannot_be_seen_nor_restored(call: Browser) -> None:
+def test_purged_file_cannot_be_read_or_restored(call: Browser) -> None:
     put(call, "/a/secret", b"hunter2")
     name = call.json("POST", "/system/purges", json={"path": "/a/secret"})["id"]
     assert call.read("/a/secret") is None
@@ -41,7 +41,7 @@ def test_what_was_purged_cannot_be_seen_nor_restored(call: Browser) -> None:
     assert told == [(7, False, None, False)]
 
 
-def test_a_folder_that_was_deleted_comes_back_without_what_was_purged(call: Browser) -> None:
+def test_restored_folder_excludes_purged_files(call: Browser) -> None:
     for name in ("keep", "secret"):
         put(call, f"/a/{name}", name.encode())
     call("DELETE", "/files/a?recursive=true")
@@ -50,7 +50,7 @@ def test_a_folder_that_was_deleted_comes_back_without_what_was_purged(call: Brow
     assert back["paths"] == ["/a", "/a/keep"]
 
 
-def test_what_came_after_somebody_agreed_is_not_removed(call: Browser) -> None:
+def test_purge_is_refused_if_the_path_changed_after_the_dry_run(call: Browser) -> None:
     put(call, "/a/secret", b"hunter2")
     asked = call.json("POST", "/system/purges", json={"path": "/a", "dry_run": True})
     request = {"path": "/a", "seen": asked["seen"]}
@@ -90,5 +90,5 @@ def test_the_bytes_of_what_was_purged_go_and_no_others(call: Browser) -> None:
 @pytest.mark.parametrize(
     ("path", "status"), [("/", 400), ("/no", 404), ("/.aeordb-system/x", 404)]
 )
-def test_what_is_no_path_or_unknown_is_refused(still: Browser, path: str, status: int) -> None:
+def test_root_unknown_or_system_path_is_rejected(still: Browser, path: str, status: int) -> None:
     assert still.status("POST", "/system/purges", json={"path": path}) == status
