@@ -59,7 +59,7 @@ def node(loop: asyncio.Runner, tmp_path: Path) -> Iterator[Searcher]:
     made.close()
 
 
-def test_the_first_search_begins_the_index_and_later_ones_follow_the_tree(
+def test_first_search_builds_the_index_and_later_ones_see_changes(
     node: Searcher, tmp_path: Path
 ) -> None:
     node.put("/docs/a.txt", text="The annual report")
@@ -76,7 +76,7 @@ def test_the_first_search_begins_the_index_and_later_ones_follow_the_tree(
     assert node.paths("report") == ["/docs/b.txt"]
 
 
-def test_a_folder_a_kind_and_pages_can_be_asked_for(node: Searcher) -> None:
+def test_search_filters_by_folder_and_kind_and_is_paginated(node: Searcher) -> None:
     node.put("/a/word.txt", text="x")
     node.put("/a/b.txt", "/b/c.txt", text="a word")
     assert node.paths("word") == ["/a/word.txt", "/a/b.txt", "/b/c.txt"]
@@ -87,7 +87,7 @@ def test_a_folder_a_kind_and_pages_can_be_asked_for(node: Searcher) -> None:
     assert node.paths("word", limit=2, after=first["next"]) == ["/b/c.txt"]
 
 
-def test_a_question_that_makes_no_sense_is_refused(node: Searcher) -> None:
+def test_invalid_search_query_is_rejected(node: Searcher) -> None:
     words = ("", "q=", "q=%22%22", "q=%ff", f"q={'x' * 1001}")
     rest = ("kind=else", "limit=0", "limit=x", "after=x", "in=/a/../b", "folder=/b", "nodes=some")
     for query in (*words, *(f"q=a&{one}" for one in (*rest, "nodes=all&after=00"))):
@@ -95,7 +95,7 @@ def test_a_question_that_makes_no_sense_is_refused(node: Searcher) -> None:
     assert node.status("GET", "/search?q=a&in=/.aeordb-system") == 404
 
 
-def test_a_node_that_does_not_search_says_so(still: Browser) -> None:
+def test_disabled_search_returns_404_with_a_reason(still: Browser) -> None:
     reply = still("GET", "/search?q=a")
     assert (reply.status_code, "is off" in reply.json()["error"]) == (404, True)
 
@@ -124,7 +124,7 @@ def test_a_limited_key_finds_what_it_may_list_and_read(node: Searcher) -> None:
     assert node.status("GET", "/search?q=word", token=nobody) == 403
 
 
-def test_equal_questions_on_nodes_that_differ_in_what_is_hidden_have_equal_answers(
+def test_hidden_files_do_not_affect_search_results(
     loop: asyncio.Runner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(finder, "ROUND", 3)
@@ -159,7 +159,7 @@ def test_equal_questions_on_nodes_that_differ_in_what_is_hidden_have_equal_answe
     assert "hush" not in str([one[0] for one in answers[0] if one[0].startswith("/")])
 
 
-def test_how_the_index_stands_is_told_to_root(node: Searcher) -> None:
+def test_index_state_is_reported_in_status_and_metrics(node: Searcher) -> None:
     assert node.search.state().state == "waiting"
     node.put("/a.txt", "/b.docx")
     node.find("word")
@@ -173,7 +173,7 @@ def test_how_the_index_stands_is_told_to_root(node: Searcher) -> None:
     assert "aeorsync_search_unread 1.0" in text
 
 
-def test_an_index_that_is_removed_while_the_node_runs_is_made_anew(
+def test_index_deleted_while_the_node_runs_is_rebuilt(
     node: Searcher, tmp_path: Path
 ) -> None:
     node.put("/a.txt", text="word")
@@ -184,7 +184,7 @@ def test_an_index_that_is_removed_while_the_node_runs_is_made_anew(
     assert node.paths("word") == ["/a.txt"]
 
 
-def test_each_file_that_cannot_be_read_is_named_with_a_reason_for_people(
+def test_each_unreadable_file_is_listed_with_a_readable_reason(
     node: Searcher, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def read_text(*_: object) -> str:
