@@ -44,11 +44,11 @@ def test_a_symlink_can_be_pointed_elsewhere_and_deleted(call: Browser) -> None:
     ],
     ids=lambda value: repr(value)[:30],
 )
-def test_a_target_that_cannot_be_is_refused(still: Browser, target: object, status: int) -> None:
+def test_invalid_symlink_target_is_rejected(still: Browser, target: object, status: int) -> None:
     assert still.status("PUT", "/links/d/l", json={"target": target}) == status
 
 
-def test_a_symlink_needs_a_target_of_text_and_a_place_without_a_folder(still: Browser) -> None:
+def test_symlink_needs_a_text_target_and_cannot_replace_a_folder(still: Browser) -> None:
     assert still.status("PUT", "/links/new", json={}) == 400
     assert still.status("PUT", "/links/new", content=b'{"target": "\\ud800"}') in {400, 422}
     assert still.status("PUT", "/links/d", json={"target": "x"}) == 409
