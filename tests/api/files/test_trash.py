@@ -23,7 +23,7 @@ def delete(call: Browser, *paths: str) -> None:
         assert call.status("DELETE", f"/files{path}") == 200
 
 
-def test_what_is_deleted_is_listed_latest_first_and_counted(call: Browser) -> None:
+def test_deleted_files_are_listed_newest_first_with_a_total(call: Browser) -> None:
     delete(call, "/d/a", "/d/e/b", "/back", "/c")
     fill(call, "/back")
     reply = call.json("GET", "/files/deleted?path=/&limit=2")
@@ -46,11 +46,11 @@ def test_deletions_are_found_by_a_part_of_their_names(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("query", ["limit=-1", "limit=x", "path=/a/../b", "path=%00", "path=%ff"])
-def test_a_question_that_makes_no_sense_is_refused(still: Browser, query: str) -> None:
+def test_invalid_trash_query_is_rejected(still: Browser, query: str) -> None:
     assert still.status("GET", f"/files/deleted?{query}") == 400
 
 
-def test_what_was_not_deleted_cannot_be_restored_and_the_system_is_hidden(still: Browser) -> None:
+def test_live_unknown_and_system_paths_cannot_be_restored(still: Browser) -> None:
     statuses = {"/never": 404, "/a": 409, "/d": 409, "/.aeordb-system/x": 404, "/a/../b": 400}
     for path, status in statuses.items():
         assert still.status("POST", "/files/restore", json={"path": path}) == status, path
@@ -73,14 +73,14 @@ def test_a_file_whose_bytes_are_gone_is_not_restored(call: Browser) -> None:
     assert "no longer" in reply.json()["error"]
 
 
-def test_a_file_that_is_not_what_its_hash_says_is_not_restored(call: Browser) -> None:
+def test_file_with_a_wrong_content_hash_is_not_restored(call: Browser) -> None:
     delete(call, "/a")
     lie = CorruptError("the chunks of a file do not add up to its content hash")
     with unchanged(call), patch.object(call.repository, "check_content", side_effect=lie):
         assert problem(call("POST", "/files/restore", json={"path": "/a"})) == (500, "CORRUPT")
 
 
-def test_what_is_brought_back_is_what_was_looked_at(
+def test_restore_is_stale_if_the_path_changes_concurrently(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     delete(call, "/a")
@@ -104,7 +104,7 @@ def test_what_is_brought_back_is_what_was_looked_at(
     assert call.read("/a") == b"deleted later"
 
 
-def test_a_folder_comes_back_with_what_was_deleted_with_it_and_no_more(call: Browser) -> None:
+def test_folder_restore_includes_only_files_deleted_around_the_same_time(call: Browser) -> None:
     for name in ("long ago", "a", "sub/b"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d/long ago")
@@ -119,7 +119,7 @@ def test_a_folder_comes_back_with_what_was_deleted_with_it_and_no_more(call: Bro
     assert (again.status_code, "is not deleted" in again.text) == (409, True)
 
 
-def test_what_was_made_in_a_deleted_folder_since_stays_and_the_rest_comes_back(
+def test_folder_restore_keeps_newer_files_and_restores_the_rest(
     call: Browser,
 ) -> None:
     for name in ("a", "b", "sub/c", "file/d"):
@@ -138,7 +138,7 @@ def test_what_was_made_in_a_deleted_folder_since_stays_and_the_rest_comes_back(
 
 
 @pytest.mark.parametrize("path", ["/", "/d"])
-def test_no_folder_comes_back_in_the_place_of_something_else(call: Browser, path: str) -> None:
+def test_folder_restore_does_not_replace_a_file(call: Browser, path: str) -> None:
     call("PUT", "/files/d/a", content=b"1")
     call("DELETE", "/files/d?recursive=1")
     call("PUT", "/files/d", content=b"a file now")
@@ -146,7 +146,7 @@ def test_no_folder_comes_back_in_the_place_of_something_else(call: Browser, path
     assert (reply.status_code, files(call.repository)) == (409, {"/d": b"a file now"})
 
 
-def test_of_a_folder_comes_back_what_somebody_still_has(call: Browser) -> None:
+def test_folder_restore_reports_files_whose_chunks_are_missing(call: Browser) -> None:
     for name in ("here", "gone"):
         call("PUT", f"/files/d/{name}", content=name.encode())
     call("DELETE", "/files/d?recursive=1")
