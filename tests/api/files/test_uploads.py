@@ -21,7 +21,7 @@ from tests.api.conftest import Browser
 from tests.support.repositories import entry_at
 
 
-def test_a_stored_file_is_described_and_keeps_its_birthday(call: Browser) -> None:
+def test_put_returns_metadata_and_an_overwrite_keeps_the_creation_time(call: Browser) -> None:
     reply = put(call, "/d/a.txt", b"hello")
     first = reply.json()
     assert (first["path"], first["content_type"], first["size"]) == ("/d/a.txt", "text/plain", 5)
@@ -45,7 +45,7 @@ async def unread() -> AsyncIterator[bytes]:
 
 
 @pytest.mark.parametrize("size", [0, SMALL, SMALL + 1, 3 * PIECE + 1])
-def test_a_file_of_any_size_comes_back_whether_its_length_was_told_or_not(
+def test_file_of_any_size_round_trips_with_or_without_content_length(
     call: Browser, size: int
 ) -> None:
     data = (bytes(range(251)) * (size // 250 + 1))[:size]
@@ -55,7 +55,7 @@ def test_a_file_of_any_size_comes_back_whether_its_length_was_told_or_not(
         assert call.read(path) == data
 
 
-def test_the_type_is_the_stated_one_or_guessed_by_name_and_beginning(call: Browser) -> None:
+def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: Browser) -> None:
     for path, data, fields, kept in (
         ("/a.html", b"", {"content_type": "text/x; charset=latin-1"}, "text/x; charset=latin-1"),
         ("/a.md", b"\0", {}, "text/markdown"),
@@ -74,13 +74,13 @@ def test_the_type_is_the_stated_one_or_guessed_by_name_and_beginning(call: Brows
         ("Content-Encoding", "gzip", "without that field"),
     ],
 )
-def test_a_wrapping_is_refused(still: Browser, field: str, value: str, advice: str) -> None:
+def test_multipart_or_content_encoded_body_is_rejected(still: Browser, field: str, value: str, advice: str) -> None:
     reply = still("PUT", "/files/new.txt", content=b"wrapped", headers={field: value})
     assert problem(reply) == (415, "UNSUPPORTED_MEDIA_TYPE")
     assert advice in reply.json()["error"]
 
 
-def test_time_and_mode_come_back_and_the_mode_outlives_the_content(call: Browser) -> None:
+def test_mtime_and_mode_are_stored_and_the_mode_survives_an_overwrite(call: Browser) -> None:
     put(call, "/run.sh", b"1", mtime="-1500.25", mode="0755")
     assert call("HEAD", "/files/run.sh").headers["x-aeorsync-mtime"] == "-1500.25"
     put(call, "/run.sh", b"2")
@@ -100,12 +100,12 @@ def test_time_and_mode_come_back_and_the_mode_outlives_the_content(call: Browser
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_a_header_that_makes_no_sense_is_refused(still: Browser, field: str, value: str) -> None:
+def test_invalid_header_is_rejected(still: Browser, field: str, value: str) -> None:
     reply = still("PUT", "/files/new", content=b"x", headers={field: value})
     assert problem(reply) == (400, "INVALID_INPUT")
 
 
-def test_if_match_lets_only_the_one_who_saw_the_latest_write(call: Browser) -> None:
+def test_if_match_accepts_only_the_latest_etag(call: Browser) -> None:
     old = put(call, "/a", b"1").headers["etag"]
     new = put(call, "/a", b"2", if_match=old).headers["etag"]
     late = call("PUT", "/files/a", content=b"3", headers={"If-Match": old})
@@ -117,7 +117,7 @@ def test_if_match_lets_only_the_one_who_saw_the_latest_write(call: Browser) -> N
 
 
 @pytest.mark.parametrize("field", ["if_match", "base"])
-def test_a_tag_that_a_compressing_proxy_marked_names_its_version(
+def test_etag_altered_by_a_compressing_proxy_still_matches(
     call: Browser, field: str
 ) -> None:
     reply = put(call, "/a")
@@ -129,7 +129,7 @@ def test_a_tag_that_a_compressing_proxy_marked_names_its_version(
     assert put(call, "/a", base=marked).json()["conflict"] is True
 
 
-def test_a_star_demands_that_something_is_there_or_that_nothing_is(call: Browser) -> None:
+def test_wildcard_conditions_require_presence_or_absence(call: Browser) -> None:
     assert call.status("PUT", "/files/a", headers={"If-Match": "*"}) == 412
     put(call, "/a", b"1", if_none_match="*")
     assert call.status("PUT", "/files/a", headers={"If-None-Match": "*"}) == 412
@@ -178,7 +178,7 @@ def test_a_file_that_is_too_large_is_refused_before_it_is_read(still: Browser) -
 
 
 @pytest.mark.parametrize("fields", [{"Content-Length": "100000"}, {"Expect": "100-continue"}])
-def test_what_would_be_refused_is_refused_before_a_long_body_is_read(
+def test_doomed_upload_is_rejected_before_a_large_body_is_read(
     still: Browser, fields: dict[str, str]
 ) -> None:
     for path, condition, status in (
@@ -191,7 +191,7 @@ def test_what_would_be_refused_is_refused_before_a_long_body_is_read(
         assert reply.status_code == status, (path, condition)
 
 
-def test_a_long_file_that_is_sent_again_is_not_in_its_own_way(call: Browser) -> None:
+def test_idempotent_retry_of_a_large_upload_passes_its_own_precondition(call: Browser) -> None:
     fields = {"Idempotency-Key": "one", "If-None-Match": "*"}
     answers = [call("PUT", "/files/a", content=b"a" * 100_000, headers=fields) for _ in range(2)]
     assert answers[0].status_code == 201
@@ -213,7 +213,7 @@ def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) 
 
 
 @pytest.mark.parametrize("size", [SMALL, SMALL + 1])
-def test_an_upload_that_breaks_off_leaves_nothing_in_memory(call: Browser, size: int) -> None:
+def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
     piece = bytes(size)
     scope = {
         "type": "http",
@@ -248,7 +248,7 @@ def test_an_upload_that_breaks_off_leaves_nothing_in_memory(call: Browser, size:
 
 
 @pytest.mark.parametrize("size", [5, PIECE + SMALL])
-def test_only_the_body_that_fits_its_checksum_is_stored(call: Browser, size: int) -> None:
+def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int) -> None:
     data = bytes(size)
     md5, sha256, sha512 = (
         b64encode(hashlib.new(name, data).digest()).decode()
@@ -266,7 +266,7 @@ def test_only_the_body_that_fits_its_checksum_is_stored(call: Browser, size: int
         assert (problem(other), field in other.json()["error"]) == ((400, "INVALID_INPUT"), True)
 
 
-def test_an_upload_goes_on_in_small_pieces_when_memory_is_short(call: Browser) -> None:
+def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) -> None:
     budget = call.here.node.limits.budget
     data = Random(2).randbytes(3 * limits.MIB)
     budget.left = 700 * limits.KIB
