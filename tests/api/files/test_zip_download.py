@@ -33,7 +33,7 @@ def unpacked(reply: Response) -> zipfile.ZipFile:
     return archive
 
 
-def test_a_folder_comes_with_all_that_is_in_it(call: Browser) -> None:
+def test_archive_includes_all_contents_of_a_folder(call: Browser) -> None:
     fill(call, "/d/a.txt", "/d/deep/é ü.bin", "/other")
     call("POST", "/files/mkdir", json={"path": "/d/empty"})
     archive = unpacked(download(call, "/d"))
@@ -43,7 +43,7 @@ def test_a_folder_comes_with_all_that_is_in_it(call: Browser) -> None:
     assert len(unpacked(download(call, "/many")).namelist()) == 300 + 7 + 1
 
 
-def test_several_things_stand_side_by_side_under_names_of_their_own(call: Browser) -> None:
+def test_several_paths_get_unique_top_level_names(call: Browser) -> None:
     for path in ("/a/x.txt", "/b/x.txt", "/c/d/y"):
         put(call, path, path.encode())
     archive = unpacked(download(call, "/a/x.txt", "b/x.txt", "/c", "/a/x.txt"))
@@ -51,7 +51,7 @@ def test_several_things_stand_side_by_side_under_names_of_their_own(call: Browse
     assert archive.read("x (2).txt") == b"/b/x.txt"
 
 
-def test_the_root_comes_without_a_folder_around_it_and_without_what_is_hidden(
+def test_root_archive_has_no_enclosing_folder_and_no_system_files(
     call: Browser,
 ) -> None:
     put(call, "/a", b"1")
@@ -83,7 +83,7 @@ def test_times_executable_bits_and_links_are_kept(call: Browser) -> None:
     assert archive.getinfo("d/plain").compress_size < 100
 
 
-def test_an_archive_is_saved_by_its_url(call: Browser) -> None:
+def test_archive_can_be_downloaded_with_get(call: Browser) -> None:
     for path in ("/d/a b", "/d/c&path=e", "/f"):
         put(call, path, path.encode())
     query = {"path": ["/d/a b", "/d/c&path=e", "/f"]}
@@ -104,7 +104,7 @@ def test_a_file_called_download_is_read_as_every_file(call: Browser) -> None:
     assert call("HEAD", "/files/download").headers["x-aeordb-size"] == "10"
 
 
-def test_an_archive_has_the_name_of_what_is_in_it(call: Browser) -> None:
+def test_archive_is_named_after_its_contents(call: Browser) -> None:
     fill(call, "/d/a", "/d/é.txt", "/f", '/x"; filename="y.exe')
     for chosen, name in (
         (["/"], "files"),
@@ -120,7 +120,7 @@ def test_an_archive_has_the_name_of_what_is_in_it(call: Browser) -> None:
         assert stated == print_attachment(f"{name}.zip"), chosen
 
 
-def test_a_file_that_is_a_folder_too_does_not_bring_what_is_in_it(call: Browser) -> None:
+def test_entries_below_a_path_that_is_a_file_are_omitted(call: Browser) -> None:
     put(call, "/d/a", b"file")
     node = call.here.node
     with node.repository.view() as view:
@@ -130,7 +130,7 @@ def test_a_file_that_is_a_folder_too_does_not_bring_what_is_in_it(call: Browser)
     assert unpacked(download(call, "/d")).namelist() == ["d/", "d/a"]
 
 
-def test_what_is_missing_or_too_much_is_refused(
+def test_missing_invalid_or_too_many_paths_are_rejected(
     still: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert download(still, "/a", "/no").status_code == 404
@@ -139,7 +139,7 @@ def test_what_is_missing_or_too_much_is_refused(
     assert download(still, "/").status_code == 413
 
 
-def test_what_no_longer_fits_the_old_format_is_written_in_the_new_one(
+def test_large_archive_uses_zip64(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(zipfile, "ZIP64_LIMIT", 1000)
@@ -151,7 +151,7 @@ def test_what_no_longer_fits_the_old_format_is_written_in_the_new_one(
     assert archive.getinfo("c.pdf").extract_version == zipfile.ZIP64_VERSION
 
 
-def test_a_link_that_may_go_by_the_name_of_a_folder_is_left_out(call: Browser) -> None:
+def test_symlink_whose_name_may_collide_with_a_folder_is_omitted(call: Browser) -> None:
     put(call, "/d/é/x")
     for name in ("É", "e\u0301", "other"):
         link(call, f"/d/{name}", "/etc")
@@ -159,7 +159,7 @@ def test_a_link_that_may_go_by_the_name_of_a_folder_is_left_out(call: Browser) -
     assert sorted(archive.namelist()) == ["d/", "d/other", "d/é/", "d/é/x"]
 
 
-def test_two_files_whose_names_become_one_are_both_in_it(call: Browser) -> None:
+def test_files_whose_sanitized_names_collide_are_both_included(call: Browser) -> None:
     put(call, "/d/a%5Cb", b"1")
     put(call, "/d/a_b", b"2")
     archive = unpacked(download(call, "/d"))
@@ -175,7 +175,7 @@ def test_damage_found_while_sending_breaks_the_archive_off(call: Browser, tmp_pa
         unpacked(download(call, "/d"))
 
 
-def test_a_large_file_that_begins_with_noise_is_not_compressed(call: Browser) -> None:
+def test_large_file_that_starts_incompressible_is_not_compressed(call: Browser) -> None:
     noise, text = random.Random(1).randbytes(70_000), b"text " * (limits.MIB // 4)
     put(call, "/noise.bin", noise + text)
     put(call, "/text.bin", text + noise)
@@ -195,7 +195,7 @@ def test_names_at_the_top_do_not_clash() -> None:
     assert tops == ["x.txt", "x (2).txt", "X (3).TXT", ".hidden", ".hidden (2)", "", "x"]
 
 
-def test_what_other_systems_read_as_more_than_a_letter_is_replaced() -> None:
+def test_backslashes_and_drive_colons_are_replaced_in_names() -> None:
     assert safe_name("..\\..\\evil") == ".._.._evil"
     assert (safe_name("C:evil"), safe_name("a:b/c:d")) == ("C_evil", "a_b/c:d")
 
@@ -214,7 +214,7 @@ def test_no_name_leaves_the_folder_it_is_unpacked_into(parts: list[str]) -> None
     assert not PureWindowsPath(name).drive
 
 
-def test_no_file_is_unpacked_after_a_symlink_that_may_go_by_its_name(call: Browser) -> None:
+def test_file_comes_before_a_symlink_whose_name_may_collide_with_it(call: Browser) -> None:
     link(call, "/d/A", "../outside")
     put(call, "/d/a")
     assert unpacked(download(call, "/d")).namelist() == ["d/", "d/a", "d/A"]
