@@ -96,7 +96,7 @@ def value(samples: Samples, name: str, /, **labels: str) -> float | None:
     return samples.get((f"aeorsync_{name}", frozenset(labels.items())))
 
 
-def test_a_scrape_parses_and_tells_of_everything(call: Browser, links: Links) -> None:
+def test_scrape_parses_and_has_the_expected_metrics(call: Browser, links: Links) -> None:
     links.states = [PEER, replace(PEER, node_id=3, behind_since=NOW - 90_000, state="honeymoon")]
     for peer in (2, 4):
         call.here.node.sync_stats.sums[peer, "pull"] = CycleTotals(
@@ -163,7 +163,7 @@ async def test_streams_that_are_open_are_counted(there: Served) -> None:
         assert "aeorsync_event_streams 1.0\n" in (await there.call("GET", "/metrics")).text
 
 
-def test_who_may_configure_the_root_may_scrape_and_nobody_else(call: Browser) -> None:
+def test_scraping_needs_the_configure_permission_on_the_root(call: Browser) -> None:
     scraper = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
     put(call.repository, "/a", b"1")
     assert call.json("GET", "/files", token=scraper)["items"] == []
@@ -174,7 +174,7 @@ def test_who_may_configure_the_root_may_scrape_and_nobody_else(call: Browser) ->
 
 
 @pytest.mark.parametrize(("takes_ms", "good_for_s"), [(0, SIZES_S), (1000, 50)])
-def test_sizes_are_remembered_the_longer_the_dearer_they_are(
+def test_store_sizes_are_cached_longer_if_they_are_slow_to_compute(
     takes_ms: int, good_for_s: float
 ) -> None:
     def sizes() -> StoreSizes:
@@ -187,7 +187,7 @@ def test_sizes_are_remembered_the_longer_the_dearer_they_are(
         assert meter.sizes(SimpleNamespace(sizes=sizes), clock).chunks == reading
 
 
-def test_health_names_who_is_missing_or_slow_and_not_who_is_paused(
+def test_health_lists_disconnected_and_lagging_peers_but_not_paused_ones(
     call: Browser, links: Links
 ) -> None:
     links.states = [replace(PEER, enabled=False, state="disconnected", behind_since=NOW - 10**7)]
@@ -213,7 +213,7 @@ def history(call: Browser, query: str = "") -> tuple[list[int], bool]:
     return [item["id"] for item in told["items"]], told["more"]
 
 
-def test_history_is_told_newest_first_filtered_and_in_pages(call: Browser) -> None:
+def test_history_is_newest_first_filtered_and_paginated(call: Browser) -> None:
     ledger, ids, greatest = call.here.node.sync_stats.history, [], (1 << 63) - 1
     for number in range(9):
         at, peer = NOW + number, greatest if number % 2 else 2
@@ -249,7 +249,7 @@ def test_history_is_told_newest_first_filtered_and_in_pages(call: Browser) -> No
         ("before=%C2%B2", "before must be a whole number"),
     ],
 )
-def test_a_filter_that_cannot_be_meant_is_refused_with_what_can(
+def test_invalid_history_filter_is_rejected_with_the_allowed_values(
     common: Browser, query: str, text: str
 ) -> None:
     reply = common("GET", f"/sync/history?{query}")
@@ -277,7 +277,7 @@ def queries() -> dict[str, str]:
     return shown | dict.fromkeys(alerts, "")
 
 
-def test_dashboard_and_alerts_ask_only_for_what_a_node_tells(call: Browser, links: Links) -> None:
+def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(call: Browser, links: Links) -> None:
     links.states = [PEER]
     call("GET", "/files/nothing")
     told: dict[str, list[dict[str, str]]] = {}
