@@ -15,7 +15,7 @@ from tests.api.conftest import Browser
 from tests.support.loops import until
 
 
-def test_the_node_is_told_in_figures(call: Browser) -> None:
+def test_stats_report_identity_counts_sizes_and_health(call: Browser) -> None:
     call("PUT", "/files/d/a", content=b"1" * 1000)
     call("POST", "/versions/snapshots", json={"name": "s"})
     told = call("GET", "/system/stats").json()
@@ -29,7 +29,7 @@ def test_the_node_is_told_in_figures(call: Browser) -> None:
     assert told["health"]["status"] in {"healthy", "degraded", "unhealthy"}
 
 
-def test_figures_are_for_who_may_look_at_the_node(call: Browser) -> None:
+def test_stats_need_the_configure_permission_on_the_root(call: Browser) -> None:
     watcher = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
     reader = call.here.key(("/**", "-r--l---"))
     assert call.status("GET", "/system/stats", token=watcher) == 200
@@ -58,7 +58,7 @@ def test_a_repair_finds_damage_and_never_serves_it(call: Browser, tmp_path: Path
     assert call.json("POST", "/system/repair")["damaged_chunks"] == 0
 
 
-async def test_a_node_that_stops_does_not_wait_until_a_repair_has_read_all(call: Browser) -> None:
+async def test_repair_stops_early_when_its_request_is_cancelled(call: Browser) -> None:
     await call.client.put("/files/a", content=b"1")
     store, pages = call.repository.store, []
     page = store.places(BEFORE_ALL, 1)
