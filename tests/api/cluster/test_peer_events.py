@@ -106,7 +106,9 @@ async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there:
         assert len(stream.seen + await stream.rest()) <= 3
 
 
-async def test_stream_sends_heartbeats_with_the_node_clock(there: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stream_sends_heartbeats_with_the_node_clock(
+    there: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(sse, "BEAT_S", 0.05)
 
     async with there.listen("/sync/events") as stream:

@@ -211,9 +211,7 @@ def test_a_peer_may_leave(call: Browser, member: FakeMember) -> None:
     assert member.links == {}
 
 
-def test_trigger_accepts_force_peer_and_direction(
-    call: Browser, member: FakeMember
-) -> None:
+def test_trigger_accepts_force_peer_and_direction(call: Browser, member: FakeMember) -> None:
     counts = dict.fromkeys(("peers_synced", "peers_failed", "peers_skipped"), 0)
     for query, asked in (
         ("", (False, None, False)),

@@ -160,7 +160,9 @@ def test_pending_senders_and_page_size_are_limited(node: Browser) -> None:
     "stance",
     [PushPolicy(takes=False), PushPolicy(sync_paths=("/only/**",)), PushPolicy(excludes=("/a",))],
 )
-def test_entries_excluded_by_the_push_policy_are_skipped(node: Browser, stance: PushPolicy) -> None:
+def test_entries_excluded_by_the_push_policy_are_skipped(
+    node: Browser, stance: PushPolicy
+) -> None:
     member = node.here.node.member
     member.push_policy.return_value = stance
     reply = offer(node, ONE).json()

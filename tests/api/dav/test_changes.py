@@ -213,7 +213,9 @@ def test_invalid_file_name_is_forbidden(dav: Dav) -> None:
     assert dav("MKCOL", "/a%01b").status_code == 403
 
 
-def test_restricted_key_gets_403_on_readable_paths_and_404_on_hidden_ones(call: Browser, dav: Dav) -> None:
+def test_restricted_key_gets_403_on_readable_paths_and_404_on_hidden_ones(
+    call: Browser, dav: Dav
+) -> None:
     put(call, "/read/a", b"1")
     put(call, "/secret/a", b"1")
     key = call.here.key(("/read/**", "-r--l---"))

@@ -70,9 +70,7 @@ def test_lock_token_of_another_key_grants_no_access(call: Browser, dav: Dav) -> 
     assert dav("UNLOCK", "/a", lock_token=token, token=other).status_code == 403
 
 
-def test_expired_lock_token_works_until_someone_else_writes(
-    call: Browser, dav: Dav
-) -> None:
+def test_expired_lock_token_works_until_someone_else_writes(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
     long = "Infinite, Second-4100000000"
     token = dav("LOCK", "/a", LOCK, timeout=long).headers["lock-token"]

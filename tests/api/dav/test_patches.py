@@ -113,9 +113,7 @@ def test_all_properties_are_set_or_none(dav: Dav) -> None:
         "<lastmodified>1700000000</lastmodified>",
     ],
 )
-def test_mtime_can_be_set_through_each_date_property(
-    call: Browser, dav: Dav, told: str
-) -> None:
+def test_mtime_can_be_set_through_each_date_property(call: Browser, dav: Dav, told: str) -> None:
     dav("MKCOL", "/d")
     dav("PUT", "/d/a", b"1")
     for path in ("/d/a", "/d/"):
@@ -133,7 +131,9 @@ def test_missing_file_and_invalid_date_are_rejected(dav: Dav) -> None:
     assert set(rows(reply, "409")["/dav/a"]) == {f"{DAV}lastmodified"}
 
 
-def test_total_size_of_dead_properties_is_limited(dav: Dav, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_total_size_of_dead_properties_is_limited(
+    dav: Dav, monkeypatch: pytest.MonkeyPatch
+) -> None:
     dav("PUT", "/a", b"1")
     dav("PUT", "/b", b"1")
     monkeypatch.setattr(dead_properties, "MAX_TOTAL", 300)

@@ -128,7 +128,9 @@ async def _pieces(text: bytes) -> AsyncIterator[bytes]:
     yield text[1:]
 
 
-def test_finder_rereads_a_file_replaced_by_one_with_an_older_mtime(call: Browser, dav: Dav) -> None:
+def test_finder_rereads_a_file_replaced_by_one_with_an_older_mtime(
+    call: Browser, dav: Dav
+) -> None:
     finder = Program(dav, FINDER)
     put(call, "/a", b"new", mtime="1700000000000")
     date = finder(200, "GET", "/a").headers["last-modified"]
@@ -148,7 +150,9 @@ def test_libreoffice_looks_at_the_folder_before_it_saves(dav: Dav) -> None:
     office(204, "PUT", "/letters/a.odt", b"second", holds=token)
 
 
-def test_davfs2_creates_a_file_by_locking_and_writes_with_if_match(call: Browser, dav: Dav) -> None:
+def test_davfs2_creates_a_file_by_locking_and_writes_with_if_match(
+    call: Browser, dav: Dav
+) -> None:
     davfs = Program(dav, "davfs2/1.6.1 neon/0.32.5")
     token = davfs(201, "LOCK", "/a", LOCK).headers["lock-token"]
     tag = davfs(200, "HEAD", "/a").headers["etag"]

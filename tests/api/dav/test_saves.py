@@ -304,7 +304,9 @@ def test_stored_reads_confirm_no_guess_at_a_path_or_content_without_the_key(
         assert read.seen.content != digest(known, sight.winner.content.hash)
 
 
-def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(call: Browser, dav: Dav) -> None:
+def test_key_is_the_same_client_as_a_password_and_as_a_bearer_token(
+    call: Browser, dav: Dav
+) -> None:
     key, _ = call.here.make_key()
     put(call, "/doc", b"first")
     password = b64encode(f"bob:{key}".encode()).decode()

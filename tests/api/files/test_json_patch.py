@@ -94,11 +94,15 @@ def test_patch_of_one_conflict_version_keeps_the_other(call: Browser) -> None:
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_invalid_patch_or_target_changes_nothing(still: Browser, path: str, body: str, status: int) -> None:
+def test_invalid_patch_or_target_changes_nothing(
+    still: Browser, path: str, body: str, status: int
+) -> None:
     assert patch(still, body, f"/files/{path}").status_code == status
 
 
-def test_oversized_patch_document_or_result_is_rejected(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_patch_document_or_result_is_rejected(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(limits, "MAX_PATCH", 100)
     assert patch(call, '{"a":"' + "x" * 100 + '"}').status_code == 413
     store(call, '{"a":"' + "x" * 50 + '"}')

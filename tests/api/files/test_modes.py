@@ -61,9 +61,7 @@ def test_listings_queries_diffs_and_archives_report_the_same_mode_as_head(
     assert modes == {**files, "/m": "755", "/m/link": "777"}
 
 
-def test_copy_move_and_restore_preserve_the_mode(
-    call: Browser, files: dict[str, str]
-) -> None:
+def test_copy_move_and_restore_preserve_the_mode(call: Browser, files: dict[str, str]) -> None:
     call("POST", "/files/copy", json={"paths": ["/m"], "destination": "/copies"})
     call("PATCH", "/files/m", json={"to": "/named"})
     call("DELETE", "/files/named/tool")

@@ -173,9 +173,7 @@ def test_index_state_is_reported_in_status_and_metrics(node: Searcher) -> None:
     assert "aeorsync_search_unread 1.0" in text
 
 
-def test_index_deleted_while_the_node_runs_is_rebuilt(
-    node: Searcher, tmp_path: Path
-) -> None:
+def test_index_deleted_while_the_node_runs_is_rebuilt(node: Searcher, tmp_path: Path) -> None:
     node.put("/a.txt", text="word")
     assert node.paths("word") == ["/a.txt"]
     for file in tmp_path.glob("search.sqlite3*"):

@@ -74,7 +74,9 @@ def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: Bro
         ("Content-Encoding", "gzip", "without that field"),
     ],
 )
-def test_multipart_or_content_encoded_body_is_rejected(still: Browser, field: str, value: str, advice: str) -> None:
+def test_multipart_or_content_encoded_body_is_rejected(
+    still: Browser, field: str, value: str, advice: str
+) -> None:
     reply = still("PUT", "/files/new.txt", content=b"wrapped", headers={field: value})
     assert problem(reply) == (415, "UNSUPPORTED_MEDIA_TYPE")
     assert advice in reply.json()["error"]
@@ -117,9 +119,7 @@ def test_if_match_accepts_only_the_latest_etag(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("field", ["if_match", "base"])
-def test_etag_altered_by_a_compressing_proxy_still_matches(
-    call: Browser, field: str
-) -> None:
+def test_etag_altered_by_a_compressing_proxy_still_matches(call: Browser, field: str) -> None:
     reply = put(call, "/a")
     for form in ('W/"{}"', '"{}-gzip"', 'W/"{}-br"'):
         marked = form.format(reply.headers["etag"].strip('"'))

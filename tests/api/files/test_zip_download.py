@@ -139,9 +139,7 @@ def test_missing_invalid_or_too_many_paths_are_rejected(
     assert download(still, "/").status_code == 413
 
 
-def test_large_archive_uses_zip64(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_large_archive_uses_zip64(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(zipfile, "ZIP64_LIMIT", 1000)
     data = random.Random(1).randbytes(5000)
     for name in ("a", "b", "c"):

@@ -277,7 +277,9 @@ def queries() -> dict[str, str]:
     return shown | dict.fromkeys(alerts, "")
 
 
-def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(call: Browser, links: Links) -> None:
+def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(
+    call: Browser, links: Links
+) -> None:
     links.states = [PEER]
     call("GET", "/files/nothing")
     told: dict[str, list[dict[str, str]]] = {}

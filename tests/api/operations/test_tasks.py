@@ -62,14 +62,14 @@ def test_garbage_is_collected_in_the_background(call: Browser) -> None:
     assert [task["id"] for task in listed] == [done["id"], told["id"]]
 
 
-def test_looking_for_damage_and_reindexing_are_tasks_too(call: Browser) -> None:
+def test_verify_and_reindex_run_as_tasks(call: Browser) -> None:
     task = ended(call, begin(call, "verify"))
     assert (task["status"], task["result"]["damaged_chunks"]) == ("completed", 0)
     task = ended(call, begin(call, "reindex", path="/", force=True))
     assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
 
-def test_what_fails_says_why_and_the_next_one_is_done(call: Browser) -> None:
+def test_failed_task_reports_an_error_and_the_next_task_runs(call: Browser) -> None:
     failing = AsyncMock(side_effect=ZeroDivisionError)
     with patch.dict(jobs.JOBS, reindex=(jobs.ReindexArgs, failing)):
         task = ended(call, begin(call, "reindex"))
@@ -77,7 +77,7 @@ def test_what_fails_says_why_and_the_next_one_is_done(call: Browser) -> None:
     assert ended(call, begin(call, "gc"))["status"] == "completed"
 
 
-def test_a_task_ends_once_the_disk_takes_its_result(call: Browser) -> None:
+def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
     """The scheduler starts no task while the previous task of its type is unfinished."""
     save, refusals = TaskBook.save, [FullError("the disk is full")] * 2
 
@@ -91,7 +91,7 @@ def test_a_task_ends_once_the_disk_takes_its_result(call: Browser) -> None:
     assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
 
-def test_a_task_that_runs_tells_how_far_it_is_and_can_be_cancelled(
+def test_running_task_reports_progress_and_can_be_cancelled(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def slow(_node: object, _args: object, control: Any) -> dict[str, Any]:
@@ -124,7 +124,7 @@ def test_unknown_tasks_and_wrong_bodies_are_refused(call: Browser) -> None:
     assert call.status("POST", "/system/tasks/gc", json={"dry_run": 1}) == 422
 
 
-def test_what_ran_when_the_node_stopped_is_interrupted_and_what_waited_is_done(
+def test_restart_interrupts_running_tasks_and_keeps_pending_ones(
     call: Browser,
 ) -> None:
     repository = call.repository
@@ -138,7 +138,7 @@ def test_what_ran_when_the_node_stopped_is_interrupted_and_what_waited_is_done(
     assert later.get(waits.id).is_open
 
 
-def test_the_past_of_tasks_is_bounded(call: Browser) -> None:
+def test_task_history_is_bounded(call: Browser) -> None:
     book = TaskBook(call.repository, 1)
     with patch.object(tasks, "MAX_ENDED", 5):
         for n in range(10):
@@ -154,7 +154,7 @@ def test_a_new_node_cleans_up_each_hour_and_collects_each_night(call: Browser) -
     assert all(item["next_run_at"] > call.here.node.wall.now_ms() for item in items)
 
 
-def test_the_timetable_can_be_changed_and_stays_so(call: Browser) -> None:
+def test_schedule_changes_are_persisted(call: Browser) -> None:
     item = {"id": "nightly", "task_type": "snapshot", "schedule": "30 1 * * *"}
     made, again = (call("POST", "/system/cron", json=item) for _ in range(2))
     assert (made.status_code, made.json() | item, again.status_code) == (201, made.json(), 409)
@@ -171,7 +171,7 @@ def test_the_timetable_can_be_changed_and_stays_so(call: Browser) -> None:
     assert [one["id"] for one in listed] == ["cleanup", "nightly"]
 
 
-async def test_changes_of_an_item_at_the_same_time_both_count(call: Browser) -> None:
+async def test_concurrent_changes_of_a_schedule_item_are_both_applied(call: Browser) -> None:
     changes = {"enabled": False}, {"schedule": "0 4 * * *"}
     await asyncio.gather(*(call.client.patch("/system/cron/gc", json=one) for one in changes))
     item = call.here.node.tasks.schedule.get("gc")
@@ -184,7 +184,7 @@ def test_an_item_with_arguments_of_an_older_version_can_be_switched_off(call: Br
     assert call.json("PATCH", "/system/cron/old", json={"enabled": False})["next_run_at"] is None
 
 
-def test_an_item_that_makes_no_sense_is_refused(call: Browser) -> None:
+def test_invalid_schedule_item_is_rejected(call: Browser) -> None:
     before = call.json("GET", "/system/cron")
     item = {"task_type": "gc", "schedule": "0 3 * * *", "id": "x"}
     for bad in ({"schedule": "hourly"}, {"schedule": "0 0 31 2 *"}, {"task_type": "format-disk"}):
@@ -221,7 +221,7 @@ def passing(
     call.run(asyncio.wait({keeping}))
 
 
-async def test_what_is_due_is_done_once_however_late(call: Browser, passing: Passing) -> None:
+async def test_overdue_task_runs_once_however_late(call: Browser, passing: Passing) -> None:
     assert sorted(await passing(49 * HOUR)) == ["cleanup", "gc"]
     assert all(task.task_type == task.cron for task in call.here.node.tasks.all())
 
@@ -232,7 +232,7 @@ def test_garbage_waits_no_longer_than_the_interval(call: Browser, passing: Passi
     assert call.run(passing(601_000)) == call.run(passing(0)) == [OVERDUE]
 
 
-async def test_garbage_is_collected_when_there_was_no_room_and_seldomer_each_time(
+async def test_low_disk_space_triggers_gc_with_increasing_backoff(
     call: Browser, passing: Passing
 ) -> None:
     counts = []
@@ -242,9 +242,7 @@ async def test_garbage_is_collected_when_there_was_no_room_and_seldomer_each_tim
     assert (counts[0], counts[-1]) in {(1, 3), (1, 4)}
 
 
-async def test_memory_for_what_nobody_reads_is_let_go_of_every_two_minutes(
-    call: Browser, passing: Passing
-) -> None:
+async def test_idle_memory_is_released_every_two_minutes(call: Browser, passing: Passing) -> None:
     with patch.object(type(call.repository), "rest") as rest:
         await passing(60_000)
         assert rest.call_count == 0
@@ -252,7 +250,7 @@ async def test_memory_for_what_nobody_reads_is_let_go_of_every_two_minutes(
         assert rest.call_count == 1
 
 
-def test_without_an_interval_the_clock_collects_nothing() -> None:
+def test_zero_gc_interval_disables_scheduled_gc() -> None:
     items = [
         CronItem(id="gc", task_type="gc", schedule="0 3 * * *"),
         CronItem(id="c", task_type="cleanup", schedule="0 3 * * *"),
