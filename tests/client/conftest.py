@@ -1,4 +1,4 @@
-"""A real node, and a client of it."""
+"""Fixtures for client tests: a real node and a client connected to it."""
 
 from collections.abc import Iterator
 from itertools import count
@@ -34,7 +34,7 @@ def folder(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def http(node: NodeProcess) -> Iterator[httpx.Client]:
-    """What the node says to anybody else."""
+    """A plain HTTP client, for checking the node independently of the library."""
     with node.client() as client:
         yield client
 

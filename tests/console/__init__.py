@@ -1,1 +1,1 @@
-"""A package, since pytest has no other name for all modules here: they share one browser."""
+"""This directory is a package so that its tests can share one package-scoped browser."""

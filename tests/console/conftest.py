@@ -1,6 +1,7 @@
-"""A node with files, and somebody who looks at its console.
+"""Fixtures for console tests: a node with sample files, and browser pages.
 
-Tests share the node and the loaded console: each keeps to its `folder`, and begins with `go`.
+Tests share the node and the loaded console. Each test stays inside its own `folder` and starts by
+calling `go`.
 """
 
 from collections.abc import Iterator
@@ -60,19 +61,19 @@ def other_window(browser: Browser, node: NodeProcess) -> Iterator[Window]:
 
 @pytest.fixture
 def page(window: Window) -> Iterator[Page]:
-    """The console, signed in with the root key. Whatever it complains of fails the test."""
+    """The console, signed in with the root key. Any browser error fails the test."""
     yield from window.signed_in()
 
 
 @pytest.fixture
 def stranger(other_window: Window) -> Iterator[Page]:
-    """An empty page of somebody who is not signed in."""
+    """A blank page in a browser that is not signed in."""
     yield from other_window.strange()
 
 
 @pytest.fixture
 def troubles(request: pytest.FixtureRequest) -> Troubles:
-    """Takes the complaints that a test expects of its page."""
+    """The collector with which a test declares the browser errors that it expects."""
     name = "other_window" if "stranger" in request.fixturenames else "window"
     return request.getfixturevalue(name).troubles
 
@@ -85,7 +86,7 @@ def client(node: NodeProcess) -> Iterator[httpx.Client]:
 
 @pytest.fixture(scope="package")
 def ada(node: NodeProcess) -> Iterator[httpx.Client]:
-    """Somebody else: what she wrote is kept, however soon another one replaces it."""
+    """A second user's client. Her versions are kept even if overwritten immediately."""
     with node.client() as root, node.client(make_key(root, "Ada", {"**": "crudl---"})) as client:
         yield client
 
@@ -124,20 +125,20 @@ def delete(client: httpx.Client, path: str) -> None:
 
 
 def sizes(client: httpx.Client, folder: str) -> dict[str, int]:
-    """Those of all files below a folder, by their relative paths."""
+    """Return the sizes of all files below a folder, keyed by relative path."""
     items = client.get(f"/files{folder}?depth=-1").raise_for_status().json()["items"]
     return {item["path"].removeprefix(f"{folder}/"): item["size"] for item in items}
 
 
 def disagree(client: httpx.Client, path: str, *texts: bytes, base: bytes | None = PLAN) -> None:
-    """Write versions of which no writer knew another; the last one is shown."""
+    """Create a conflict by writing concurrent versions. The last one is current."""
     seen = '""' if base is None else put(client, path, base)
     for text in texts or (ADAS, BOBS):
         put(client, path, text, **{"X-AeorSync-Base": seen})
 
 
 def waits(client: httpx.Client) -> list[str]:
-    """The paths of all conflicts."""
+    """Return the paths of all unresolved conflicts."""
     return [item["path"] for item in client.get("/sync/conflicts").json()["items"]]
 
 
@@ -146,7 +147,7 @@ def press(within: Page | Locator, button: str) -> None:
 
 
 def act(page: Page, name: str, what: str) -> None:
-    """Choose from the menu of a row."""
+    """Select an item from a row's action menu."""
     press(page, f"More actions for {name}")
     page.get_by_role("menuitem", name=what).click()
 
@@ -156,6 +157,6 @@ def says(within: Page | Locator, text: str) -> None:
 
 
 def arrive(page: Page, place: str) -> None:
-    """Go to a page, and wait until it has taken the focus: from then on keys may be pressed."""
+    """Open a page and wait until it has focus and can receive key presses."""
     browsers.go(page, place)
     expect(page.get_by_role("heading", level=1)).to_be_focused()

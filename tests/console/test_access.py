@@ -1,4 +1,4 @@
-"""Rules are built and told in words, and a key is handed over with what its owner needs."""
+"""The Access page: permissions, API keys, users and device invitations."""
 
 import re
 
@@ -23,7 +23,7 @@ from tests.support.nodes import NodeProcess, wait_until
 
 
 def choose_photos(page: Page) -> None:
-    """Limit what is being made to reading and adding in one folder."""
+    """Limit the new key or user to reading and adding files in /Photos."""
     press(page, "Folder: All files")
     picker = page.get_by_role("dialog", name="Select a folder")
     press(picker, "Photos")

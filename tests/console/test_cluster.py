@@ -1,4 +1,4 @@
-"""The nodes, the links between them, what was exchanged, and what holds in which folder."""
+"""The Cluster page: nodes, peer connections, sync runs and folder policies."""
 
 import os
 import re
@@ -58,7 +58,7 @@ def window(node: NodeProcess, browser: Browser) -> Iterator[Window]:
 
 @pytest.fixture(autouse=True)
 def peer(node: NodeProcess, second: NodeProcess, client: httpx.Client) -> str:
-    """The address of the link to the second node, which is as new; there are no policies."""
+    """Reset the peer connection, remove all policies and return the connection's URL."""
     link = f"/sync/peers/{second.node_id}"
     usual = {"enabled": True, "sync_paths": None, "excludes": None, "bandwidth_limit": 0}
     client.patch(link, json={"label": "Workshop", **usual}).raise_for_status()
@@ -76,7 +76,7 @@ def cluster(page: Page) -> Page:
 
 
 def pretend(page: Page, change: Callable[[dict[str, Any]], None]) -> None:
-    """Open the page with something else than the node tells: states that take hours to come."""
+    """Open the page with a modified status response, for states that take hours to reach."""
 
     def answer(route: Route) -> None:
         told = route.fetch().json()
@@ -140,7 +140,7 @@ def test_what_was_exchanged_is_listed_by_node_direction_and_result(
     with second.client() as other:
         put(other, "/there.txt", b"from there")
     runs = cluster.get_by_role("region", name="Sync runs")
-    # The nodes also tell each other of themselves, perhaps later.
+    # The nodes also exchange their own member records, possibly later.
     expect(runs.get_by_role("row").filter(has_text="received").first).to_be_visible()
     cluster.get_by_label("Filter by result").select_option("Failed")
     says(cluster, "No matching sync runs in the last 30 days.")
@@ -210,7 +210,7 @@ def test_a_node_that_falls_silent_is_said_to_be_so_and_since_when(page: Page) ->
     ).to_be_visible()
     stands |= {"presence": "failed", "state": "disconnected", "reason": "timed out"}
     text = "Last seen 3 min ago. The node will catch up automatically when it is back online."
-    expect(page.get_by_text(text).first).to_be_visible()  # it looks again by itself
+    expect(page.get_by_text(text).first).to_be_visible()  # the page refreshes automatically
     stands |= {"presence": "active", "behind_since": None}
     go(page, "cluster?again")
     text = "This node cannot reach the peer, but the peer connects to this node."

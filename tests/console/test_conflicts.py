@@ -1,4 +1,4 @@
-"""Whoever opens the page resolves a conflict in two clicks, and can take it back."""
+"""The Conflicts page: resolving a conflict in two clicks, and undoing the resolution."""
 
 import re
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.usefixtures("no_conflicts")
 
 
 def opened(page: Page, path: str = "") -> None:
-    """Look at the conflicts, or at one of them."""
+    """Open the conflict list, or the conflict at a path."""
     go(page, f"conflicts{path}")
     title = page.get_by_role("heading", level=1)
     expect(title).to_have_text(re.compile("^Conflicts$|conflicting versions$"))

@@ -1,4 +1,4 @@
-"""A text that was combined is saved as it was: letters, line ends, last line, first bytes."""
+"""A merged text keeps its encoding, line endings, final newline and byte order mark."""
 
 from itertools import product
 
@@ -16,13 +16,13 @@ COMBINE = """async ([base, left, right]) => {
 
 
 def combine(page: Page, base: bytes, left: bytes, right: bytes) -> bytes | None:
-    """Combine two versions as the page does; None if somebody has to choose."""
+    """Merge two versions as the page does. Return None if the user must choose."""
     found = page.evaluate(COMBINE, [list(text) for text in (base, left, right)])
     return None if found is None else bytes(found)
 
 
 def text(*changed: int, end: str = "\n", last: bool = True) -> str:
-    """The sample, with some of its lines changed."""
+    """Return the sample text with the given lines changed."""
     lines = [line + "!" * (at in changed) for at, line in enumerate(LINES)]
     return end.join(lines) + end * last
 

@@ -1,4 +1,4 @@
-"""Somebody walks through folders of any length, finds what they look for, and chooses it."""
+"""The Files page: browsing, searching and selecting in folders of any size."""
 
 import zipfile
 
@@ -12,11 +12,11 @@ from tests.support.browser import Troubles, audit, go, look, requests
 from tests.support.nodes import NodeProcess
 
 ROW = 44
-"""Pixels."""
+"""Row height in pixels."""
 
 
 def fill(client: httpx.Client, folder: str, count: int, stem: str = "page") -> list[str]:
-    """Make many files; later names are older, and every fifth file is larger."""
+    """Create many files. Later names are older, and every fifth file is larger."""
     names = [f"{stem}-{number:04}.txt" for number in range(count)]
     chunk = blake3(b"chunk:x").hexdigest()
     files = [
@@ -34,14 +34,17 @@ def fill(client: httpx.Client, folder: str, count: int, stem: str = "page") -> l
 
 @pytest.fixture(scope="module")
 def names(node: NodeProcess) -> list[str]:
-    """Those of a folder that no test changes. The console asks for 500 rows at a time."""
+    """File names in a large folder that no test changes.
+
+    The console fetches 500 rows per request.
+    """
     with node.client() as root:
         return fill(root, "/archive", 1600, "scan")
 
 
 @pytest.fixture
 def archive(page: Page, names: list[str]) -> Page:
-    """The page of that folder, at its top."""
+    """The page of the large folder, scrolled to the top."""
     go(page, "files/archive")
     says(page, f"{len(names):,} items")
     scroll(page, 0)

@@ -1,4 +1,4 @@
-"""Somebody renames, moves, deletes and brings back; every step can be undone."""
+"""The Files page: renaming, moving, deleting and restoring, each with undo."""
 
 import io
 import shlex

@@ -1,4 +1,4 @@
-"""Somebody looks into a file, or at pictures one after the other. Nothing in a file runs."""
+"""File previews, thumbnails and the image viewer. File contents are never executed."""
 
 import struct
 import zlib
@@ -29,7 +29,7 @@ TEXT = "Grüße, 10 €\nzweite Zeile\n"
 
 
 def look_at(page: Page, folder: str, name: str) -> Locator:
-    """Open the preview of a file; returns where its text is."""
+    """Open the preview of a file and return the locator of its text."""
     go(page, f"files{folder}?show={quote(name, safe='')}")
     panel = page.get_by_role("complementary", name="Preview")
     expect(panel.get_by_role("heading").first).to_be_visible()
@@ -153,7 +153,7 @@ def png(blue: int) -> bytes:
 
 @pytest.fixture
 def album(page: Page, client: httpx.Client, folder: str) -> Page:
-    """The page of a folder: three pictures, a text among them, and a picture that is none."""
+    """The page of a folder with three images, a text file and an invalid image."""
     fill_album(client, folder)
     go(page, f"files{folder}")
     expect(thumbnails(page)).to_have_count(len(NAMES))
@@ -188,7 +188,7 @@ def test_thumbnails_are_small_made_once_and_gone_when_somebody_signs_out(
     assert not [one.url for one in asked if one.url.endswith(NAMES)]
     press(stranger, "Sign out")
     expect(stranger.get_by_label("Key")).to_be_visible()
-    # Requests for one database are answered in their order, so this comes after the deletion.
+    # Requests to one database are processed in order, so this one runs after the deletion.
     stores = """new Promise((resolve) => indexedDB.open("thumbnails").onsuccess =
         (event) => resolve(event.target.result.objectStoreNames.length))"""
     assert stranger.evaluate(stores) == 0

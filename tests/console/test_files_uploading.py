@@ -1,4 +1,4 @@
-"""Somebody brings files to a node: nothing is lost, sent twice, or replaced unasked."""
+"""Uploading in the console: no file is lost, sent twice or replaced without confirmation."""
 
 import os
 import re
@@ -21,14 +21,14 @@ from tests.support.nodes import wait_until
 MIB = 1024 * 1024
 AT_MS = 1_700_000_000_500
 SENDING = re.compile("/blobs/(chunks|stretches)")
-"""Where the bytes of files go."""
+"""Matches the routes that receive file contents."""
 FIRST_STRETCH = re.compile(r"^8\.\d MB of 10 MB")
-"""A long file goes in stretches, of which the first has 8 MiB."""
+"""A large file is uploaded in stretches. The first stretch is 8 MiB."""
 
 
 @pytest.fixture
 def here(page: Page, folder: str) -> Page:
-    """The page of that folder."""
+    """The page of the test's folder."""
     go(page, f"files{folder}")
     expect(page.get_by_role("heading", name="This folder is empty")).to_be_visible()
     return page
@@ -36,7 +36,7 @@ def here(page: Page, folder: str) -> Page:
 
 @pytest.fixture
 def trip(tmp_path: Path) -> Path:
-    """A folder as people have them: with others in it, empty ones and empty files."""
+    """A typical local folder, with subfolders, an empty folder and an empty file."""
     trip = tmp_path / "Trip"
     (trip / "day 1").mkdir(parents=True)
     (trip / "nothing yet").mkdir()
@@ -46,7 +46,7 @@ def trip(tmp_path: Path) -> Path:
 
 
 def choose(page: Page, what: str, *paths: Path) -> None:
-    """Choose files, or one folder, as one does who does not drag."""
+    """Select files or one folder through the file chooser."""
     with page.expect_file_chooser() as chooser:
         page.get_by_role("button", name="Upload", exact=True).click()
         page.get_by_role("menuitem", name=what).click()
@@ -54,7 +54,7 @@ def choose(page: Page, what: str, *paths: Path) -> None:
 
 
 def drop(page: Page, *paths: Path, onto: Locator | None = None) -> None:
-    """Drag them from the desktop onto the page, or onto something in it."""
+    """Drag files from the desktop onto the page or onto one of its elements."""
     box = onto.bounding_box() if onto else None
     x, y = (box["x"] + 5, box["y"] + 5) if box else (700, 500)
     session = page.context.new_cdp_session(page)
@@ -121,7 +121,7 @@ def test_a_chosen_folder_comes_with_all_its_files_and_is_not_sent_again(
 
 
 def test_small_files_do_not_wait_for_large_ones(here: Page, tmp_path: Path) -> None:
-    here.route("**/blobs/stretches?*", lambda _: None)  # the large ones never end
+    here.route("**/blobs/stretches?*", lambda _: None)  # large uploads never finish
     films = [large(tmp_path / f"film-{number}.bin", 4 * MIB + 1) for number in range(4)]
     choose(here, "Files", *films, large(tmp_path / "y.txt", 10), large(tmp_path / "z.txt", 20))
     expect(uploads(here).get_by_role("heading", name="2 of 6 files uploaded")).to_be_visible()
@@ -168,7 +168,7 @@ def test_a_file_whose_name_is_taken_is_skipped_or_kept_beside_as_somebody_says(
     answer(here, "Skip")
     expect(uploads(here)).to_be_hidden()
     assert sizes(client, folder) == {"a.txt": 6}
-    second = mine.with_name("a (2).txt")  # the first name that is free comes with it
+    second = mine.with_name("a (2).txt")  # the same upload uses the first free name
     second.write_bytes(b"second")
     choose(here, "Files", mine, second)
     answer(here, "Keep both")
@@ -209,7 +209,7 @@ def test_what_somebody_else_wrote_meanwhile_is_kept_beside(
 def test_a_paused_upload_goes_on_where_it_was_and_a_cancelled_one_leaves_nothing(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
-    here.route(SENDING, lambda _: None)  # nothing gets through
+    here.route(SENDING, lambda _: None)  # block all content uploads
     choose(here, "Files", large(tmp_path / "film.bin", 2 * MIB), large(tmp_path / "b.bin", 1000))
     panel = uploads(here)
     press(panel, "Pause uploads")

@@ -1,4 +1,4 @@
-"""Somebody with a limited key, in a German browser, is offered what they may do and no more."""
+"""A user with a limited key and a German browser is offered only permitted actions."""
 
 import re
 from collections.abc import Iterator

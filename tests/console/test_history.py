@@ -1,4 +1,4 @@
-"""What was saved over or deleted is found, looked at and brought back; each step can be undone."""
+"""The History page: finding, viewing and restoring overwritten or deleted files."""
 
 import re
 import time
@@ -15,7 +15,7 @@ from tests.support.pictures import blank_png
 
 @pytest.fixture
 def plan(client: httpx.Client, ada: httpx.Client, folder: str) -> str:
-    """A text that Ada wrote, and somebody saved over."""
+    """The path of a text file that Ada wrote and another user overwrote."""
     path = f"{folder}/plan.md"
     put(ada, path, b"Hedge, 14 m\nRoses\n")
     put(client, path, b"Hedge, 12 m\nRoses\n<b>Tulips</b>\n")
@@ -156,7 +156,7 @@ def test_a_file_that_was_deleted_in_conflict_comes_back_with_all_its_versions(
     says(page, "Deleted plan.txt.")
     press(page, "Undo")
     expect(page.get_by_role("link", name="plan.txt", exact=True)).to_be_visible()
-    # The list may show it still, or again, before it is back.
+    # The listing may show the file before the restore has finished.
     wait_until(lambda: client.get(f"/sync/conflicts{folder}/plan.txt").status_code == 200)
     conflict = client.get(f"/sync/conflicts{folder}/plan.txt").json()
     assert len(conflict["versions"]) == 2

@@ -1,4 +1,4 @@
-"""The first page: is everything in sync, what needs a decision, what happened?"""
+"""The Overview page: sync status, pending decisions and recent changes."""
 
 import re
 

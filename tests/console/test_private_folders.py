@@ -24,9 +24,9 @@ TREE = {
 }
 
 
-@pytest.fixture(autouse=True)  # so it goes only when the page has left it
+@pytest.fixture(autouse=True)  # deleted only after the page has left it
 def folder(client: httpx.Client, folder: str) -> Iterator[str]:
-    """A folder with a private one and a plain file."""
+    """A folder that contains a private folder and an unencrypted file."""
     for name, (content, kind) in TREE.items():
         put(client, f"{folder}/own/{name}", content, **{"Content-Type": kind})
     yield f"{folder}/own"
@@ -137,7 +137,7 @@ def test_a_restore_says_that_it_stays(page: Page, client: httpx.Client, folder: 
         page.get_by_text(f"Private folders left unchanged: {folder}/diary.").first
     ).to_be_visible()
     assert sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
-    press(page, "Undo")  # what stayed is not taken for somebody's change
+    press(page, "Undo")  # skipped files are not mistaken for someone else's change
     says(page, "Reverted own.")
 
 
@@ -151,6 +151,6 @@ def test_a_conflict_in_it_is_left_to_aeorsync(
     says(page, "is private. Resolve this conflict with the aeorsync client")
     expect(page.get_by_role("button", name="Keep")).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()
-    says(page, "1 selected")  # the plain one
+    says(page, "1 selected")  # the unencrypted file
     expect(page.get_by_role("checkbox", name="Select DDD")).not_to_be_checked()
     look(page, "private-conflict")

@@ -1,4 +1,4 @@
-"""Somebody shares from the console, and people without a key look, download and hand in."""
+"""Creating public links in the console, and viewing, downloading and uploading through them."""
 
 import re
 from collections.abc import Callable
@@ -16,7 +16,7 @@ from tests.support.browser import Troubles, audit, go
 
 @pytest.fixture
 def share(client: httpx.Client) -> Callable[..., str]:
-    """Make a public link, and return its address."""
+    """Return a function that creates a public link and returns its URL."""
 
     def make(path: str, **link: Any) -> str:
         reply = client.post("/auth/keys", json={"public_link": {"path": path, **link}})

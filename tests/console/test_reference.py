@@ -1,4 +1,4 @@
-"""Somebody who writes a client looks up the API on a node, without a key."""
+"""A node serves the API reference without requiring a key."""
 
 import re
 

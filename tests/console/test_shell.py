@@ -1,4 +1,4 @@
-"""What stands around every page: signing in, where one can go, and a node that comes and goes."""
+"""Behavior common to all pages: sign-in, navigation and recovery from node restarts."""
 
 import re
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ PAGES = [
 
 @pytest.fixture
 def mortal(tmp_path: Path) -> Iterator[NodeProcess]:
-    """A node that a test may end."""
+    """A node that the test may kill."""
     with NodeProcess(tmp_path / "mortal") as node:
         yield node
 
@@ -197,7 +197,7 @@ def test_a_file_dropped_where_no_files_are_shown_does_not_leave_the_page(page: P
 def test_a_tab_that_is_opened_in_the_background_gives_its_connection_back(
     page: Page, node: NodeProcess
 ) -> None:
-    """A browser keeps six to one server: so many tabs would leave none for any request."""
+    """Browsers allow six connections per server, so six tabs would block every request."""
     tab = page.context.new_page()
     tab.add_init_script("""{
         Object.defineProperty(document, "hidden", { value: true });

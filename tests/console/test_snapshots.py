@@ -1,4 +1,4 @@
-"""The past is kept, looked into and brought back, and that can be taken back, too."""
+"""The Snapshots page: creating, browsing and restoring snapshots, and undoing a restore."""
 
 import re
 

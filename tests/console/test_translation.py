@@ -1,4 +1,4 @@
-"""A translation is one file: with made-up texts in its place, no English word is left."""
+"""A translation is a single file. With a pseudo-translation, no English word remains."""
 
 import json
 import re
@@ -33,7 +33,7 @@ def made_up(text: str) -> str:
 
 @pytest.fixture
 def house(tmp_path: Path) -> Iterator[NodeProcess]:
-    """A node that has no Latin letter in its name or its files."""
+    """A node with no Latin letters in its name or files."""
     with NodeProcess(tmp_path / "data", "--name", "дом") as node, node.client() as client:
         for number in range(5):
             put(client, f"/1/{number}", b"12")
@@ -44,7 +44,7 @@ def house(tmp_path: Path) -> Iterator[NodeProcess]:
 
 @pytest.fixture
 def page(house: NodeProcess, browser: Browser) -> Iterator[Page]:
-    """A Russian browser that gets the made-up texts."""
+    """A page in a Russian browser that receives the pseudo-translation."""
     english = json.loads((ROOT / "aeorsync/console/static/texts/en.json").read_text())
     texts = {
         key: made_up(text) if isinstance(text, str) else {"other": made_up(text["other"])}
@@ -60,9 +60,9 @@ def page(house: NodeProcess, browser: Browser) -> Iterator[Page]:
 
 
 def english(page: Page, awaited: str) -> set[str]:
-    """The Latin words of a page, once it has a text."""
+    """Wait for a text to appear, then return the page's words in Latin letters."""
     expect(page.get_by_text(made_up(awaited)).first).to_be_attached()
-    # No words: addresses, versions, hashes and types.
+    # Ignore addresses, versions, hashes and media types.
     text = re.sub(r"\S*\d\S*|\b[a-f]{4,}\b|text/plain", "", page.evaluate(WORDS))
     words = set(re.findall("[A-Za-z]{2,}", text))
     return words - {"aeorsync", "root"}

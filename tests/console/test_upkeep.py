@@ -1,4 +1,4 @@
-"""A node says how it is, and does what it is asked to."""
+"""The Maintenance page: node health, maintenance tasks and their schedule."""
 
 import httpx
 from playwright.sync_api import Browser, Page, expect
@@ -44,7 +44,7 @@ def test_the_timetable_and_how_long_snapshots_stay_are_changed_by_keyboard(
     table = page.get_by_role("region", name="Schedule")
     expect(table.get_by_role("cell", name="Create snapshot Saves")).to_be_visible()
     people = page.get_by_role("combobox", name="Manual snapshots")
-    people.press("ArrowDown")  # by a slip, and a month is all that would be left
+    people.press("ArrowDown")  # an accidental key press would reduce retention to one month
     question = page.get_by_role("dialog", name="Keep snapshots for 1 month?")
     look(page, "upkeep-shorter")
     press(question, "Cancel")
@@ -59,7 +59,7 @@ def test_the_timetable_and_how_long_snapshots_stay_are_changed_by_keyboard(
 def test_the_timetable_goes_by_the_day_and_the_clock_of_whoever_looks(
     browser: Browser, node: NodeProcess, client: httpx.Client
 ) -> None:
-    # Three hours ahead of UTC, and two in former winters.
+    # This time zone is UTC+3, and was UTC+2 in past winters.
     with browser.new_context(locale="en-GB", timezone_id="Europe/Istanbul") as context:
         page = context.new_page()
         sign_in(page, node, place="upkeep")
