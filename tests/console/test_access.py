@@ -32,7 +32,7 @@ def choose_photos(page: Page) -> None:
     page.get_by_role("combobox", name="Permissions for /Photos").select_option("add")
 
 
-def test_a_new_key_says_what_it_may_do_and_how_to_use_it(page: Page, node: NodeProcess) -> None:
+def test_new_key_dialog_shows_permissions_and_usage_instructions(page: Page, node: NodeProcess) -> None:
     go(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
@@ -60,7 +60,7 @@ def test_a_new_key_says_what_it_may_do_and_how_to_use_it(page: Page, node: NodeP
         assert [one["name"] for one in owner.get("/files").json()["items"]] == ["Photos"]
 
 
-def test_a_key_is_made_by_keyboard_alone_and_no_click_beside_its_dialogs_loses_it(
+def test_key_is_created_by_keyboard_and_clicking_outside_does_not_close_dialogs(
     page: Page,
 ) -> None:
     arrive(page, "access")
@@ -99,7 +99,7 @@ def test_a_key_is_renamed_limited_and_revoked(
         assert gone.get("/files").status_code == 401
 
 
-def test_a_person_is_added_with_a_key_and_locked_out(page: Page, node: NodeProcess) -> None:
+def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -> None:
     go(page, "access")
     press(page, "Add user")
     page.get_by_role("textbox", name="Name").fill("priya")
@@ -119,7 +119,7 @@ def test_a_person_is_added_with_a_key_and_locked_out(page: Page, node: NodeProce
         assert locked.get("/files").status_code == 401
 
 
-def test_a_colleague_gets_a_name_of_their_own_with_their_first_key(
+def test_new_user_can_be_created_in_the_new_key_dialog(
     page: Page, stranger: Page
 ) -> None:
     go(page, "access")
@@ -139,7 +139,7 @@ def test_a_colleague_gets_a_name_of_their_own_with_their_first_key(
     expect(stranger.get_by_role("link", name="Maintenance")).to_have_count(0)
 
 
-def test_a_key_is_copied_also_where_browsers_give_pages_no_clipboard(page: Page) -> None:
+def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     go(page, "access")
     press(page, "New key")
@@ -157,7 +157,7 @@ def test_a_key_is_copied_also_where_browsers_give_pages_no_clipboard(page: Page)
     assert copied == ready.get_by_label("New API key").inner_text()
 
 
-def test_a_device_comes_by_a_short_code(page: Page, stranger: Page, node: NodeProcess) -> None:
+def test_device_is_added_with_an_invitation_code(page: Page, stranger: Page, node: NodeProcess) -> None:
     go(page, "access")
     press(page, "Add device")
     dialog = page.get_by_role("dialog", name="Add device")
@@ -178,7 +178,7 @@ def test_a_device_comes_by_a_short_code(page: Page, stranger: Page, node: NodePr
     expect(page.get_by_role("cell", name="Read Photos").first).to_be_visible()
 
 
-def test_a_code_is_typed_where_the_page_asks_for_a_key(
+def test_invitation_code_is_accepted_in_the_sign_in_key_field(
     stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("40[01]")
@@ -194,7 +194,7 @@ def test_a_code_is_typed_where_the_page_asks_for_a_key(
     expect(stranger.get_by_text("notes").first).to_be_visible()
 
 
-def test_rules_that_were_made_elsewhere_are_not_taken_for_reading_everything(
+def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(
     page: Page, client: httpx.Client
 ) -> None:
     person = {"username": "omar", "rules": [{"/notes/*.md": "-r------"}]}
@@ -214,7 +214,7 @@ def test_rules_that_were_made_elsewhere_are_not_taken_for_reading_everything(
     ("place", "opens", "button"),
     [("access", "Add device", "Create code"), ("cluster", "Add node", "Show command")],
 )
-def test_a_double_click_makes_one_code_and_a_closed_dialog_waits_for_nobody(
+def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(
     page: Page, place: str, opens: str, button: str
 ) -> None:
     held: list[Route] = []
