@@ -92,7 +92,7 @@ def terms(client: httpx.Client, peer: NodeProcess) -> dict[str, Any]:
     return next(item for item in items if item["node_id"] == peer.node_id)
 
 
-def test_a_link_is_paused_and_resumed(
+def test_peer_connection_is_paused_and_resumed(
     cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
     audit(cluster, "cluster")
@@ -104,7 +104,7 @@ def test_a_link_is_paused_and_resumed(
     assert terms(client, second)["enabled"]
 
 
-def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
+def test_sync_filters_are_described_and_validated_before_saving(
     cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
     press(cluster, "Sync settings for Workshop")
@@ -134,7 +134,7 @@ def test_what_is_exchanged_is_said_in_words_before_it_is_saved(
     expect(only).to_have_value("/Photos\n/notes")
 
 
-def test_what_was_exchanged_is_listed_by_node_direction_and_result(
+def test_sync_runs_are_listed_and_filtered_by_node_and_result(
     cluster: Page, second: NodeProcess
 ) -> None:
     with second.client() as other:
@@ -149,7 +149,7 @@ def test_what_was_exchanged_is_listed_by_node_direction_and_result(
     expect(runs.get_by_role("row").nth(1)).to_contain_text("Workshop")
 
 
-def test_the_command_for_a_new_node_works_as_it_is_and_a_lost_one_is_removed_for_good(
+def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     page: Page, second: NodeProcess, client: httpx.Client, tmp_path: Path
 ) -> None:
     go(page, "")
@@ -188,7 +188,7 @@ def test_the_command_for_a_new_node_works_as_it_is_and_a_lost_one_is_removed_for
     assert next(one for one in members if one["node_id"] == lost)["removed_at"]
 
 
-def test_clocks_that_differ_are_named_with_what_to_do(page: Page) -> None:
+def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
     def change(told: dict[str, Any]) -> None:
         reason = "its clock is 180.0 s ahead of ours, more than 30 s; check NTP on both"
         told["peers"][0] |= {"state": "honeymoon", "reason": reason, "clock_offset_ms": 180_000}
@@ -201,7 +201,7 @@ def test_clocks_that_differ_are_named_with_what_to_do(page: Page) -> None:
     expect(page.get_by_role("heading", level=1)).to_contain_text("Workshop has a clock mismatch")
 
 
-def test_a_node_that_falls_silent_is_said_to_be_so_and_since_when(page: Page) -> None:
+def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
     stands: dict[str, Any] = {"heard_at": int(time.time() * 1000) - 180_000}
     stands |= {"presence": "suspected"}
     pretend(page, lambda told: told["peers"][0].update(stands))
@@ -217,7 +217,7 @@ def test_a_node_that_falls_silent_is_said_to_be_so_and_since_when(page: Page) ->
     expect(page.get_by_text(text).first).to_be_visible()
 
 
-def test_a_node_that_was_away_asks_what_becomes_of_deleted_files(page: Page) -> None:
+def test_node_that_was_offline_asks_whether_to_keep_deleted_files(page: Page) -> None:
     absence = {"since": 1_750_000_000_000, "files": 3, "examples": ["/old.txt", "/<i>.txt"]}
     pretend(page, lambda told: told.update(absence=absence))
     press(page, "Review")
@@ -236,7 +236,7 @@ def test_a_node_that_was_away_asks_what_becomes_of_deleted_files(page: Page) -> 
     wait_until(lambda: page.title() and sent == [{"files": "keep"}])
 
 
-def test_an_exchange_shows_how_far_it_is(page: Page) -> None:
+def test_running_sync_shows_its_progress(page: Page) -> None:
     running = {
         "direction": "pull",
         "files_done": 1200,
@@ -253,7 +253,7 @@ def test_an_exchange_shows_how_far_it_is(page: Page) -> None:
     look(page, "cluster-progress")
 
 
-def test_a_long_exchange_can_be_watched_and_stopped(
+def test_running_sync_can_be_stopped_and_paused(
     cluster: Page, second: NodeProcess, client: httpx.Client, peer: str
 ) -> None:
     client.patch(peer, json={"bandwidth_limit": 50}).raise_for_status()
@@ -271,7 +271,7 @@ def test_a_long_exchange_can_be_watched_and_stopped(
     expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
 
 
-def test_one_sentence_tells_how_everything_stands_and_a_paused_node_is_resumed(
+def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
     page: Page, client: httpx.Client, peer: str
 ) -> None:
     client.patch(peer, json={"label": "<i>Workshop</i> & Söhne"}).raise_for_status()
@@ -285,7 +285,7 @@ def test_one_sentence_tells_how_everything_stands_and_a_paused_node_is_resumed(
     expect(title).to_have_text("Everything is in sync.")
 
 
-def test_a_node_that_lacks_what_its_link_leaves_out_is_not_said_to_have_everything(
+def test_overview_mentions_the_exclusions_of_a_filtered_peer(
     page: Page, client: httpx.Client, peer: str
 ) -> None:
     go(page, "")
@@ -295,13 +295,13 @@ def test_a_node_that_lacks_what_its_link_leaves_out_is_not_said_to_have_everythi
     expect(about).to_contain_text("everything, except files ending in .tmp.")
 
 
-def test_nodes_are_compared_and_the_page_says_what_came_of_it(page: Page) -> None:
+def test_comparing_nodes_reports_the_result(page: Page) -> None:
     arrive(page, "upkeep")
     press(page, "Compare: Compare with other nodes")
     says(page, "Compared with 1 node. No files are missing from this node.")
 
 
-def test_a_file_and_a_folder_of_one_name_both_stay(
+def test_file_and_folder_with_the_same_name_can_both_be_kept(
     page: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
     with second.client() as other:
@@ -323,7 +323,7 @@ def policies(client: httpx.Client) -> list[dict[str, Any]]:
     return client.get("/sync/policies").json()["items"]
 
 
-def test_rules_for_a_folder_are_made_changed_and_removed(
+def test_folder_policy_is_validated_created_and_removed(
     page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("400")
@@ -355,7 +355,7 @@ def test_rules_for_a_folder_are_made_changed_and_removed(
     assert policies(client) == []
 
 
-def test_a_folder_is_kept_on_some_nodes_only(
+def test_folder_policy_can_limit_the_number_of_copies(
     page: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
     said = {"path": "/Photos", "writers": [second.node_id]}
@@ -372,7 +372,7 @@ def test_a_folder_is_kept_on_some_nodes_only(
     assert policies(client)[0]["copies"] == 1
 
 
-def test_a_node_is_told_what_it_is_for(
+def test_node_role_can_be_set_to_reject_local_writes(
     page: Page, node: NodeProcess, second: NodeProcess, client: httpx.Client
 ) -> None:
     go(page, "cluster")
@@ -393,7 +393,7 @@ def test_a_node_is_told_what_it_is_for(
     assert closed[0] in {node.node_id, second.node_id}
 
 
-def test_a_folder_says_that_what_is_changed_here_stays_here(
+def test_folder_on_a_non_writer_node_warns_that_changes_stay_local(
     page: Page, second: NodeProcess, client: httpx.Client
 ) -> None:
     said = {"path": "/notes", "writers": [second.node_id]}
@@ -407,7 +407,7 @@ def test_a_folder_says_that_what_is_changed_here_stays_here(
     expect(page.get_by_text("Changes made here stay on this node.")).to_be_hidden()
 
 
-def test_it_is_shown_how_much_each_node_keeps_and_what_is_on_its_way(
+def test_data_placement_shows_each_nodes_share_and_pending_transfers(
     page: Page, client: httpx.Client
 ) -> None:
     films = "/<i>films"
