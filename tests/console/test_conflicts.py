@@ -24,7 +24,7 @@ def none_is_left(page: Page) -> None:
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
 
 
-def test_one_click_combines_changes_of_different_places(
+def test_non_overlapping_changes_are_merged_with_one_click(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/combine.txt")
@@ -40,7 +40,7 @@ def test_one_click_combines_changes_of_different_places(
     assert waits(client) == [f"{folder}/combine.txt"]
 
 
-def test_one_click_keeps_one_version_and_another_takes_that_back_also_after_a_reload(
+def test_keeping_one_version_can_be_undone_after_a_reload(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/keep.txt")
@@ -57,7 +57,7 @@ def test_one_click_keeps_one_version_and_another_takes_that_back_also_after_a_re
     assert read(client, f"{folder}/keep.txt") == BOBS
 
 
-def test_versions_go_by_their_people_also_where_one_wrote_two(
+def test_versions_are_labeled_with_user_and_key_name(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     for name, labels in {"cleo": ("desk", "laptop"), "dan": ("phone",)}.items():
@@ -73,7 +73,7 @@ def test_versions_go_by_their_people_also_where_one_wrote_two(
         expect(page.get_by_role("region", name=f"Version: {name}")).to_be_visible()
 
 
-def test_both_versions_stay_as_two_files_until_that_is_taken_back(
+def test_keeping_both_files_can_be_undone(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/both.txt")
@@ -87,7 +87,7 @@ def test_both_versions_stay_as_two_files_until_that_is_taken_back(
     assert list(sizes(client, folder)) == ["both.txt"]
 
 
-def test_where_both_changed_one_place_somebody_chooses_by_keyboard(
+def test_overlapping_changes_can_be_resolved_by_keyboard(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/choose.txt", ADAS, PLAN.replace(b"dig", b"sleep"))
@@ -108,7 +108,7 @@ def test_where_both_changed_one_place_somebody_chooses_by_keyboard(
     assert read(client, f"{folder}/choose.txt") == ADAS
 
 
-def test_on_a_phone_one_conflict_at_a_time_fills_the_page(
+def test_phone_layout_shows_one_conflict_at_a_time(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     for name in (f"{folder}/first.txt", f"{folder}/second.txt"):
@@ -125,7 +125,7 @@ def test_on_a_phone_one_conflict_at_a_time_fills_the_page(
     assert waits(client) == [f"{folder}/first.txt"]
 
 
-def test_of_three_versions_all_can_be_combined(
+def test_three_versions_can_be_merged(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/three.txt", ADAS, BOBS, PLAN.replace(b"rest", b"harvest"))
@@ -138,7 +138,7 @@ def test_of_three_versions_all_can_be_combined(
     assert read(client, f"{folder}/three.txt") == everything
 
 
-def test_a_deletion_stands_against_what_the_other_changed(
+def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     seen = put(client, f"{folder}/gone.txt", PLAN)
@@ -153,7 +153,7 @@ def test_a_deletion_stands_against_what_the_other_changed(
     assert client.head(f"/files{folder}/gone.txt").status_code == 404
 
 
-def test_pictures_lie_beside_each_other_or_over_each_other(
+def test_images_are_compared_side_by_side_or_overlaid(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     svg = b'<svg xmlns="http://www.w3.org/2000/svg" width="60" height="40">%b</svg>'
@@ -170,7 +170,7 @@ def test_pictures_lie_beside_each_other_or_over_each_other(
     page.get_by_role("radio", name="Side by side").check()
 
 
-def test_many_are_resolved_at_once_in_one_folder_and_come_back_at_once(
+def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     paths = [f"{folder}/{name}" for name in ("many/a.txt", "many/b.txt", "other/c.txt")]
@@ -190,7 +190,7 @@ def test_many_are_resolved_at_once_in_one_folder_and_come_back_at_once(
     assert waits(client) == paths
 
 
-def test_somebody_who_was_slower_reads_that_it_is_resolved(
+def test_conflict_resolved_by_someone_else_shows_a_notice(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/slow.txt")
@@ -201,7 +201,7 @@ def test_somebody_who_was_slower_reads_that_it_is_resolved(
     assert read(client, f"{folder}/slow.txt") == ADAS
 
 
-def test_names_and_texts_that_look_like_markup_stay_text(
+def test_markup_in_file_names_and_contents_is_shown_as_text(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     name, text = "<img src=x onerror=alert(1)>.txt", b"<script>alert(%d)</script>\n"
@@ -213,7 +213,7 @@ def test_names_and_texts_that_look_like_markup_stay_text(
     none_is_left(page)
 
 
-def test_each_version_says_who_wrote_it_and_where(
+def test_each_version_shows_its_author_and_node(
     page: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     base = {"X-AeorSync-Base": put(client, f"{folder}/team.txt", PLAN)}
@@ -232,7 +232,7 @@ def test_each_version_says_who_wrote_it_and_where(
     assert read(client, f"{folder}/team.txt") == ADAS
 
 
-def test_the_words_about_a_version_have_room_in_a_window_of_middle_size(
+def test_version_heading_is_wide_enough_in_a_medium_window(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/plan.txt")
@@ -243,7 +243,7 @@ def test_the_words_about_a_version_have_room_in_a_window_of_middle_size(
     assert box["width"] > 200
 
 
-def test_of_many_at_once_no_version_is_given_up_that_came_unseen(
+def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
     page: Page, client: httpx.Client, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("412")
@@ -259,7 +259,7 @@ def test_of_many_at_once_no_version_is_given_up_that_came_unseen(
     says(page, "Not completed: 1 of 2. Someone else modified the file first")
 
 
-def test_a_name_cannot_pass_for_another_by_turning_its_end(
+def test_right_to_left_override_in_a_file_name_is_masked(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/letter\u202etxt.exe")
