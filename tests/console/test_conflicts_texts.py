@@ -28,7 +28,7 @@ def text(*changed: int, end: str = "\n", last: bool = True) -> str:
 
 
 @pytest.mark.parametrize("charset", ["utf-8", "utf-8-sig", "cp1252", "utf-16", "utf-16-le"])
-def test_everything_but_the_changes_stays_byte_by_byte(page: Page, charset: str) -> None:
+def test_merge_preserves_encoding_and_line_endings(page: Page, charset: str) -> None:
     for end, last in product(("\n", "\r\n", "\r"), (True, False)):
         base, left, right, both = (
             text(*changed, end=end, last=last).encode(charset)
@@ -37,7 +37,7 @@ def test_everything_but_the_changes_stays_byte_by_byte(page: Page, charset: str)
         assert combine(page, base, left, right) == both
 
 
-def test_what_one_side_changed_for_the_whole_text_is_kept(page: Page) -> None:
+def test_merge_keeps_an_encoding_and_line_ending_change_made_on_one_side(page: Page) -> None:
     base = text().encode()
     windows = text(0, end="\r\n").encode("utf-8-sig")
     both = text(0, 3, end="\r\n").encode("utf-8-sig")
@@ -45,16 +45,16 @@ def test_what_one_side_changed_for_the_whole_text_is_kept(page: Page) -> None:
     assert combine(page, base, text(3).encode(), windows) == both
 
 
-def test_lines_that_end_otherwise_than_most_keep_their_end(page: Page) -> None:
+def test_merge_preserves_mixed_line_endings(page: Page) -> None:
     base = b"a\nb\r\nc\nd\n"
     assert combine(page, base, b"A\nb\r\nc\nd\n", b"a\nb\r\nc\nD\n") == b"A\nb\r\nc\nD\n"
 
 
-def test_changes_of_neighbouring_lines_fit_together(page: Page) -> None:
+def test_changes_to_adjacent_lines_are_merged(page: Page) -> None:
     assert combine(page, b"a\nb\n", b"A\nb\n", b"a\nB\n") == b"A\nB\n"
 
 
-def test_somebody_chooses_where_both_changed_a_line_or_letters_are_uncertain(page: Page) -> None:
+def test_overlapping_changes_or_ambiguous_encodings_are_not_merged_automatically(page: Page) -> None:
     assert combine(page, b"a\nb\n", b"x\nb\n", b"y\nb\n") is None
     old, new = text(0).encode("cp1252"), text(3).encode()
     assert combine(page, text().encode("cp1252"), old, new) is None
