@@ -69,7 +69,7 @@ def downloaded(page: Page) -> list[str]:
         return archive.namelist()
 
 
-def test_a_long_folder_is_walked_with_the_keyboard_alone(archive: Page) -> None:
+def test_large_folder_can_be_navigated_by_keyboard(archive: Page) -> None:
     archive.get_by_role("row").first.focus()
     archive.keyboard.press("End")
     expect(archive.get_by_role("link", name="scan-1599.txt")).to_be_visible()
@@ -82,7 +82,7 @@ def test_a_long_folder_is_walked_with_the_keyboard_alone(archive: Page) -> None:
     expect(archive.get_by_role("link", name="archive")).to_be_visible()
 
 
-def test_only_the_rows_in_sight_exist_and_a_frame_takes_little(archive: Page) -> None:
+def test_only_visible_rows_are_rendered_and_scrolling_is_fast(archive: Page) -> None:
     session = archive.context.new_cdp_session(archive)
     session.send("Performance.enable")
 
@@ -118,7 +118,7 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(archive: Page) -> 
     says(archive, "1,600 items")
 
 
-def test_a_found_file_leads_to_its_folder(page: Page, node: NodeProcess) -> None:
+def test_search_result_links_to_its_folder(page: Page, node: NodeProcess) -> None:
     go(page, "files/Photos")
     page.get_by_label("Search names").fill("ideas")
     page.get_by_role("link", name="ideas.md").click()
@@ -127,7 +127,7 @@ def test_a_found_file_leads_to_its_folder(page: Page, node: NodeProcess) -> None
     expect(page.get_by_role("link", name="shopping.txt")).to_be_visible()
 
 
-def test_a_long_folder_is_sorted_either_way_and_the_order_is_remembered(archive: Page) -> None:
+def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(archive: Page) -> None:
     top = archive.get_by_role("row").first
     for column, first in (
         ("modified", "scan-0000.txt"),
@@ -147,7 +147,7 @@ def test_a_long_folder_is_sorted_either_way_and_the_order_is_remembered(archive:
     expect(top).to_contain_text("ideas.md")
 
 
-def test_a_folder_shows_what_others_change_in_it(
+def test_listing_updates_when_another_client_changes_the_folder(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     go(page, f"files{folder}")
@@ -158,7 +158,7 @@ def test_a_folder_shows_what_others_change_in_it(
     expect(page.get_by_role("link", name="fresh.txt")).to_be_hidden()
 
 
-def test_somebody_who_comes_back_is_where_they_were(archive: Page) -> None:
+def test_going_back_restores_the_scroll_position(archive: Page) -> None:
     scroll(archive, 1003)
     archive.get_by_role("link", name="scan-1005.txt").click()
     expect(archive.get_by_role("heading", name="scan-1005.txt")).to_be_visible()
@@ -167,7 +167,7 @@ def test_somebody_who_comes_back_is_where_they_were(archive: Page) -> None:
     expect(archive.get_by_role("link", name="scan-1005.txt")).to_be_visible()
 
 
-def test_while_a_slow_node_reads_a_folder_nobody_takes_it_for_an_empty_one(
+def test_loading_indicator_is_shown_while_a_folder_is_being_fetched(
     page: Page, folder: str
 ) -> None:
     page.route(f"**/files{folder}/?*", lambda _: None)
@@ -175,7 +175,7 @@ def test_while_a_slow_node_reads_a_folder_nobody_takes_it_for_an_empty_one(
     says(page, "loading…")
 
 
-def test_while_texts_are_still_read_nobody_is_told_that_none_has_the_words(page: Page) -> None:
+def test_search_reports_incomplete_indexing_instead_of_no_matches(page: Page) -> None:
     page.route(
         "**/search?*",
         lambda route: route.fulfill(json={"items": [], "next": None, "indexed": 0.5}),
@@ -187,7 +187,7 @@ def test_while_texts_are_still_read_nobody_is_told_that_none_has_the_words(page:
     says(page, "No file contents match either.")
 
 
-def test_words_are_found_in_any_order_and_by_their_ending(page: Page) -> None:
+def test_name_search_matches_words_in_any_order_and_file_extensions(page: Page) -> None:
     for words in ("summer 2026", "*.SVG"):
         go(page, f"files?find={words}")
         expect(page.get_by_role("grid", name=f"Search results for {words}")).to_contain_text(
@@ -203,7 +203,7 @@ TEXTS = {
 }
 
 
-def test_files_are_found_by_what_is_in_them(page: Page, client: httpx.Client, folder: str) -> None:
+def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: str) -> None:
     for path, text in TEXTS.items():
         put(client, folder + path, text.encode())
     go(page, "files")
@@ -222,7 +222,7 @@ def test_files_are_found_by_what_is_in_them(page: Page, client: httpx.Client, fo
     expect(page.get_by_role("region", name="File contents")).to_contain_text("We are sorry")
 
 
-def test_a_range_has_the_rows_that_were_never_in_sight(archive: Page, names: list[str]) -> None:
+def test_range_selection_includes_rows_that_were_never_rendered(archive: Page, names: list[str]) -> None:
     archive.get_by_label("Select scan-0000.txt").check()
     archive.get_by_role("row").first.press("End")
     expect(archive.get_by_role("link", name=names[-1])).to_be_visible()
@@ -233,7 +233,7 @@ def test_a_range_has_the_rows_that_were_never_in_sight(archive: Page, names: lis
     assert downloaded(archive) == names[:1300]
 
 
-def test_all_are_chosen_and_nothing_is_offered_before_their_names_are_there(
+def test_select_all_offers_no_actions_until_all_names_are_loaded(
     archive: Page, names: list[str]
 ) -> None:
     archive.get_by_label("Select scan-0000.txt").check()
@@ -248,14 +248,14 @@ def test_all_are_chosen_and_nothing_is_offered_before_their_names_are_there(
     assert downloaded(archive) == names
 
 
-def test_all_that_is_found_is_chosen(page: Page, names: list[str]) -> None:
+def test_select_all_selects_every_search_result(page: Page, names: list[str]) -> None:
     go(page, "files?find=scan-1")
     expect(page.get_by_role("link", name=names[1000])).to_be_visible()
     page.get_by_label("Select all").click()
     says(page, "600 selected")
 
 
-def test_a_range_goes_by_names_though_others_came_before_it(
+def test_range_selection_is_unaffected_by_files_inserted_before_it(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     made = fill(client, folder, 510)
@@ -274,7 +274,7 @@ def test_a_range_goes_by_names_though_others_came_before_it(
     assert sorted(sizes(client, folder))[100:] == made[:2] + made[6:]
 
 
-def test_what_could_not_be_done_is_counted_and_keeps_no_others_back(
+def test_bulk_move_counts_failures_and_moves_the_other_files(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     made = fill(client, f"{folder}/source", 30)
@@ -292,7 +292,7 @@ def test_what_could_not_be_done_is_counted_and_keeps_no_others_back(
     assert sorted(sizes(client, f"{folder}/source")) == made[:5]
 
 
-def test_long_work_is_stopped_and_says_what_is_left(
+def test_bulk_delete_can_be_stopped_and_reports_the_remaining_count(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     fill(client, folder, 526)
@@ -306,7 +306,7 @@ def test_long_work_is_stopped_and_says_what_is_left(
     assert len(sizes(client, folder)) == 26
 
 
-def test_many_files_are_deleted_and_brought_back_in_few_requests(
+def test_many_files_are_deleted_and_restored_in_few_requests(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     made = fill(client, folder, 510)
@@ -323,7 +323,7 @@ def test_many_files_are_deleted_and_brought_back_in_few_requests(
     assert [one.method for one in asked if one.method not in {"GET", "HEAD"}] == ["POST"] * 4
 
 
-def test_menus_and_dialogs_end_with_their_page(page: Page) -> None:
+def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:
     go(page, "files")
     page.get_by_role("link", name="notes", exact=True).click()
     press(page, "More actions for ideas.md")
@@ -337,7 +337,7 @@ def test_menus_and_dialogs_end_with_their_page(page: Page) -> None:
 
 
 @pytest.mark.parametrize("count", [3, 510], ids=["short", "long"])
-def test_a_folder_that_is_gone_says_so_and_leads_up_and_back(
+def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
     page: Page, client: httpx.Client, folder: str, troubles: Troubles, count: int
 ) -> None:
     troubles.expect("404")
@@ -355,7 +355,7 @@ def test_a_folder_that_is_gone_says_so_and_leads_up_and_back(
     says(page, f"{count} items")
 
 
-def test_so_does_one_that_was_gone_before_anybody_looked(page: Page, troubles: Troubles) -> None:
+def test_missing_folder_shows_not_found_and_links_to_its_parent(page: Page, troubles: Troubles) -> None:
     troubles.expect("404")
     go(page, "files/notes/gone")
     expect(page.get_by_role("heading", name="Folder not found")).to_be_visible()
