@@ -39,14 +39,14 @@ def here(page: Page, client: httpx.Client, folder: str) -> Page:
     return page
 
 
-def test_whoever_renames_a_file_is_still_at_it(here: Page) -> None:
+def test_renamed_file_keeps_the_focus(here: Page) -> None:
     here.get_by_role("row").filter(has_text="a.txt").press("F2")
     here.keyboard.type("z")
     here.keyboard.press("Enter")
     expect(here.get_by_role("row").filter(has_text="z.txt")).to_be_focused()
 
 
-def test_a_renamed_file_gets_its_old_name_back(
+def test_rename_rejects_an_existing_name_and_can_be_undone(
     here: Page, client: httpx.Client, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("409")
@@ -62,7 +62,7 @@ def test_a_renamed_file_gets_its_old_name_back(
     assert sizes(client, folder).keys() == set(TREE)
 
 
-def test_a_key_acts_on_the_file_where_somebody_is_though_others_come_before_it(
+def test_delete_key_acts_on_the_focused_file_after_rows_are_inserted(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     here.get_by_role("row").filter(has_text="b.txt").focus()
@@ -74,7 +74,7 @@ def test_a_key_acts_on_the_file_where_somebody_is_though_others_come_before_it(
     assert sizes(client, folder).keys() == {"aa.txt", *TREE} - {"b.txt"}
 
 
-def test_several_are_moved_at_once_and_back(here: Page, client: httpx.Client, folder: str) -> None:
+def test_moving_several_files_can_be_undone(here: Page, client: httpx.Client, folder: str) -> None:
     here.get_by_label("Select a.txt").check()
     here.get_by_label("Select b.txt").check()
     press(here, "Move")
@@ -90,7 +90,7 @@ def test_several_are_moved_at_once_and_back(here: Page, client: httpx.Client, fo
     assert sizes(client, folder).keys() == set(TREE)
 
 
-def test_a_deleted_folder_comes_back_whole(here: Page, client: httpx.Client, folder: str) -> None:
+def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(here: Page, client: httpx.Client, folder: str) -> None:
     act(here, "inner", "Delete")
     expect(here.get_by_role("link", name="inner")).to_be_hidden()
     press(here, "Undo")
@@ -110,7 +110,7 @@ def test_a_deleted_folder_comes_back_whole(here: Page, client: httpx.Client, fol
     assert sizes(client, folder).keys() == {"a.txt", "b.txt"}
 
 
-def test_a_deletion_is_taken_back_after_a_reload_and_only_once(
+def test_deletion_can_be_undone_once_after_a_reload(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     act(here, "a.txt", "Delete")
@@ -124,7 +124,7 @@ def test_a_deletion_is_taken_back_after_a_reload_and_only_once(
     expect(here.get_by_role("button", name="Undo")).to_be_hidden()
 
 
-def test_a_right_click_offers_what_can_be_done_with_all_that_is_chosen(
+def test_context_menu_applies_to_the_whole_selection(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     here.get_by_label("Select a.txt").check()
@@ -138,7 +138,7 @@ def test_a_right_click_offers_what_can_be_done_with_all_that_is_chosen(
     assert sizes(client, folder).keys() == set(TREE[2:])
 
 
-def test_a_name_that_is_dragged_onto_a_folder_is_moved_there(
+def test_dragging_a_file_onto_a_folder_moves_it(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     name = here.get_by_role("link", name="a.txt", exact=True)
@@ -172,7 +172,7 @@ def test_files_and_folders_are_downloaded_by_the_browser_itself(here: Page) -> N
     assert names == {"a.txt", "inner/c.txt", "inner/deep/d.txt"}
 
 
-def test_a_folder_is_brought_back_from_a_snapshot(
+def test_folder_is_restored_from_a_snapshot(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     made = client.post("/versions/snapshots", json={"name": "with inner"}).raise_for_status()
@@ -187,7 +187,7 @@ def test_a_folder_is_brought_back_from_a_snapshot(
     expect(here.get_by_role("link", name="inner")).to_be_visible()
 
 
-def test_a_link_leads_somebody_else_to_the_same_file(here: Page) -> None:
+def test_copied_link_opens_the_same_file(here: Page) -> None:
     here.context.grant_permissions(["clipboard-read", "clipboard-write"])
     act(here, "a.txt", "Copy link")
     says(here, "Link copied.")
@@ -197,7 +197,7 @@ def test_a_link_leads_somebody_else_to_the_same_file(here: Page) -> None:
     expect(here.get_by_role("region", name="File contents")).to_have_text("a.txt")
 
 
-def test_a_folder_tells_how_other_programs_reach_it(
+def test_connect_dialog_shows_webdav_addresses_and_commands(
     page: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/Tom's (old)/a.txt", b"")
@@ -217,7 +217,7 @@ def test_a_folder_tells_how_other_programs_reach_it(
     expect(page.get_by_role("heading", name="Access")).to_be_visible()
 
 
-def test_a_delete_key_that_is_held_down_takes_one_file(
+def test_holding_the_delete_key_deletes_only_one_file(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     here.get_by_role("row").filter(has_text="a.txt").focus()
@@ -231,7 +231,7 @@ def test_a_delete_key_that_is_held_down_takes_one_file(
     assert "b.txt" in sizes(client, folder)
 
 
-def test_a_refusal_is_told_also_when_its_dialog_is_closed_by_then(
+def test_rename_error_is_shown_even_after_its_dialog_was_closed(
     here: Page, troubles: Troubles
 ) -> None:
     troubles.expect("409")
@@ -246,7 +246,7 @@ def test_a_refusal_is_told_also_when_its_dialog_is_closed_by_then(
     expect(here.get_by_role("alert")).to_contain_text("b.txt")
 
 
-def test_an_answer_that_was_overtaken_brings_no_old_list_back(
+def test_stale_listing_response_does_not_replace_a_newer_one(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     held: list[tuple[Route, APIResponse]] = []
