@@ -47,14 +47,14 @@ def look_at(page: Page, folder: str, name: str) -> Locator:
         ("windows.txt", TEXT.replace("\n", "\r\n").encode("cp1252")),
     ],
 )
-def test_a_text_is_read_as_its_program_saved_it(
+def test_text_preview_detects_the_encoding(
     page: Page, client: httpx.Client, folder: str, name: str, content: bytes
 ) -> None:
     put(client, f"{folder}/{name}", content, **PLAIN)
     expect(look_at(page, folder, name)).to_contain_text(TEXT)
 
 
-def test_whoever_reads_a_text_says_which_code_page_it_has(
+def test_text_preview_lets_the_user_select_the_code_page(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/letter.txt", "Привет, Ада".encode("cp1251"), **PLAIN)
@@ -70,7 +70,7 @@ def test_whoever_reads_a_text_says_which_code_page_it_has(
         ("drawing.svg", b'<svg xmlns="http://www.w3.org/2000/svg" onload="top.hacked=1"/>'),
     ],
 )
-def test_nothing_in_a_hostile_file_runs(
+def test_scripts_in_a_previewed_file_do_not_run(
     page: Page, client: httpx.Client, folder: str, name: str, content: bytes
 ) -> None:
     put(client, f"{folder}/{name}", content)
@@ -95,7 +95,7 @@ def test_nothing_in_a_hostile_file_runs(
     ],
     ids=["markup", "quotes", "arabic", "address", "signs", "long", "blank"],
 )
-def test_names_of_every_kind_stay_names(
+def test_unusual_file_names_are_displayed_safely(
     page: Page, client: httpx.Client, folder: str, name: str
 ) -> None:
     put(client, f"{folder}/{name}", b"odd")
@@ -106,7 +106,7 @@ def test_names_of_every_kind_stay_names(
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
-def test_a_name_cannot_pretend_to_end_otherwise(
+def test_right_to_left_override_in_a_file_name_is_masked(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
@@ -114,7 +114,7 @@ def test_a_name_cannot_pretend_to_end_otherwise(
     expect(page.get_by_role("link", name="letter\ufffdtxt.exe")).to_be_visible()
 
 
-def test_what_somebody_reads_does_not_change_under_their_eyes(
+def test_preview_announces_a_change_without_replacing_the_text(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/news.txt", b"old")
@@ -129,7 +129,7 @@ def test_what_somebody_reads_does_not_change_under_their_eyes(
     says(page, "This file was just deleted or moved.")
 
 
-def test_a_preview_is_whole_however_low_the_window_is(
+def test_preview_is_not_clipped_in_a_short_window(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/long.txt", b"a line\n" * 500, **PLAIN)
@@ -174,7 +174,7 @@ def shows(page: Page, name: str) -> None:
     expect(page.get_by_role("dialog", name=name).get_by_role("img", name=name)).to_be_visible()
 
 
-def test_thumbnails_are_small_made_once_and_gone_when_somebody_signs_out(
+def test_thumbnails_are_small_cached_and_deleted_on_sign_out(
     stranger: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     fill_album(client, folder)
@@ -202,7 +202,7 @@ def test_a_changed_picture_gets_a_new_thumbnail(
     expect(thumbnails(album).first).to_have_attribute("src", other)
 
 
-def test_arrows_and_swipes_lead_through_the_pictures_and_escape_to_the_last_one(
+def test_viewer_navigates_by_arrow_keys_and_swipes_and_escape_focuses_the_image(
     album: Page,
 ) -> None:
     thumbnails(album).first.click()
@@ -224,7 +224,7 @@ def test_arrows_and_swipes_lead_through_the_pictures_and_escape_to_the_last_one(
     expect(album.get_by_role("row").filter(has_text="b.png")).to_be_focused()
 
 
-def test_a_preview_fills_the_window_and_follows(album: Page) -> None:
+def test_preview_opens_full_size_and_follows_the_viewer(album: Page) -> None:
     album.get_by_role("row").first.press("Enter")
     album.get_by_title("Open full size").click()
     shows(album, "a.png")
