@@ -80,7 +80,7 @@ def large(path: Path, size: int) -> Path:
     return path
 
 
-def test_files_arrive_as_they_are_with_the_time_they_were_changed(
+def test_upload_preserves_content_and_modification_time(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     film, empty = large(tmp_path / "film.bin", 9 * MIB), tmp_path / "empty.txt"
@@ -95,7 +95,7 @@ def test_files_arrive_as_they_are_with_the_time_they_were_changed(
     assert sizes(client, folder) == {"film.bin": 9 * MIB, "empty.txt": 0}
 
 
-def test_the_browser_cuts_as_every_client_does(
+def test_browser_chunking_matches_other_clients_so_known_content_is_not_resent(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     film = large(tmp_path / "film.bin", 2 * MIB)
@@ -108,7 +108,7 @@ def test_the_browser_cuts_as_every_client_does(
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
-def test_a_chosen_folder_comes_with_all_its_files_and_is_not_sent_again(
+def test_folder_is_uploaded_with_all_its_files_and_not_uploaded_again(
     here: Page, client: httpx.Client, folder: str, trip: Path
 ) -> None:
     choose(here, "Upload folder", trip)
@@ -128,7 +128,7 @@ def test_small_files_do_not_wait_for_large_ones(here: Page, tmp_path: Path) -> N
     press(here, "Cancel all uploads")
 
 
-def test_a_dropped_folder_comes_whole_with_empty_ones(
+def test_dropped_folder_is_uploaded_with_its_empty_subfolders(
     here: Page, client: httpx.Client, folder: str, trip: Path, tmp_path: Path
 ) -> None:
     single = large(tmp_path / "single.txt", 10)
@@ -139,7 +139,7 @@ def test_a_dropped_folder_comes_whole_with_empty_ones(
     expect(here.get_by_role("link", name="nothing yet")).to_be_visible()
 
 
-def test_what_is_dropped_on_a_folder_lands_in_it(
+def test_file_dropped_on_a_folder_is_uploaded_into_it(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     client.post("/files/mkdir", json={"path": f"{folder}/inner"}).raise_for_status()
@@ -160,7 +160,7 @@ def answer(page: Page, what: str) -> None:
     expect(question).to_be_hidden()
 
 
-def test_a_file_whose_name_is_taken_is_skipped_or_kept_beside_as_somebody_says(
+def test_upload_with_an_existing_name_can_be_skipped_or_kept_as_a_second_file(
     here: Page, client: httpx.Client, folder: str, mine: Path
 ) -> None:
     put(client, f"{folder}/a.txt", b"theirs")
@@ -177,7 +177,7 @@ def test_a_file_whose_name_is_taken_is_skipped_or_kept_beside_as_somebody_says(
     assert found == {"a.txt": b"theirs", "a (2).txt": b"second", "a (3).txt": b"mine!"}
 
 
-def test_one_click_takes_back_that_an_upload_replaced_a_file(
+def test_replacing_a_file_by_upload_can_be_undone(
     here: Page, ada: httpx.Client, folder: str, mine: Path
 ) -> None:
     put(ada, f"{folder}/a.txt", b"theirs")
@@ -191,7 +191,7 @@ def test_one_click_takes_back_that_an_upload_replaced_a_file(
     assert read(ada, f"{folder}/a.txt") == b"theirs"
 
 
-def test_what_somebody_else_wrote_meanwhile_is_kept_beside(
+def test_concurrent_write_during_an_upload_becomes_a_conflict(
     here: Page, client: httpx.Client, folder: str, mine: Path
 ) -> None:
 
@@ -206,7 +206,7 @@ def test_what_somebody_else_wrote_meanwhile_is_kept_beside(
     assert len(conflict["versions"]) == 2
 
 
-def test_a_paused_upload_goes_on_where_it_was_and_a_cancelled_one_leaves_nothing(
+def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path
 ) -> None:
     here.route(SENDING, lambda _: None)  # block all content uploads
@@ -221,7 +221,7 @@ def test_a_paused_upload_goes_on_where_it_was_and_a_cancelled_one_leaves_nothing
     assert sizes(client, folder) == {"film.bin": 2 * MIB}
 
 
-def test_an_upload_outlives_a_broken_connection(
+def test_upload_resumes_after_a_connection_failure(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path, troubles: Troubles
 ) -> None:
     troubles.expect("ERR_INTERNET_DISCONNECTED|ERR_FAILED")
@@ -264,7 +264,7 @@ def test_after_a_reload_only_the_rest_is_sent(
     expect(panel).to_be_hidden()
 
 
-def test_a_file_that_is_refused_keeps_no_others_back(
+def test_rejected_file_does_not_block_other_uploads(
     here: Page, client: httpx.Client, folder: str, trip: Path, troubles: Troubles
 ) -> None:
     troubles.expect("status of 40")
@@ -276,7 +276,7 @@ def test_a_file_that_is_refused_keeps_no_others_back(
     assert len(sizes(client, folder)) == 15
 
 
-def test_a_folder_that_the_browser_may_not_read_is_named_and_keeps_no_others_back(
+def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
     here: Page, trip: Path
 ) -> None:
     one_is_locked = """() => {
@@ -306,7 +306,7 @@ def test_a_folder_that_the_browser_may_not_read_is_named_and_keeps_no_others_bac
     expect(uploads(here)).to_be_hidden()
 
 
-def test_a_device_that_slept_does_not_expect_to_need_as_long_again(
+def test_device_sleep_does_not_inflate_the_estimated_time_left(
     here: Page, tmp_path: Path
 ) -> None:
     held: list[Route] = []
@@ -327,7 +327,7 @@ def test_a_device_that_slept_does_not_expect_to_need_as_long_again(
     press(here, "Cancel all uploads")
 
 
-def test_a_file_that_is_saved_anew_while_it_waits_is_named_and_not_tried_for_ever(
+def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
     here: Page, mine: Path, troubles: Troubles
 ) -> None:
     troubles.expect("ERR_UPLOAD_FILE_CHANGED")
@@ -342,7 +342,7 @@ def test_a_file_that_is_saved_anew_while_it_waits_is_named_and_not_tried_for_eve
     says(uploads(here), "it was modified or removed")
 
 
-def test_an_upload_whose_worker_did_not_come_can_be_tried_again(
+def test_upload_can_be_retried_after_its_worker_failed_to_load(
     here: Page, mine: Path, troubles: Troubles
 ) -> None:
     troubles.expect("ERR_FAILED")
