@@ -37,7 +37,7 @@ def page(window: Window, key: str) -> Iterator[Page]:
     yield from window.signed_in(key)
 
 
-def test_only_their_pages_are_there(page: Page) -> None:
+def test_limited_key_sees_only_permitted_pages(page: Page) -> None:
     go(page, "cluster")
     expect(page.get_by_role("heading", level=1)).to_have_text("All files")
     links = page.get_by_role("navigation", name="Pages").get_by_role("link")
@@ -46,7 +46,7 @@ def test_only_their_pages_are_there(page: Page) -> None:
     look(page, "limited")
 
 
-def test_of_keys_and_people_they_see_their_own_key(page: Page) -> None:
+def test_limited_key_sees_only_itself_on_the_access_page(page: Page) -> None:
     go(page, "access")
     expect(page.get_by_role("row")).to_have_count(2)
     expect(page.get_by_role("row").last).to_contain_text(
@@ -55,7 +55,7 @@ def test_of_keys_and_people_they_see_their_own_key(page: Page) -> None:
     expect(page.get_by_role("heading", name="Users")).to_have_count(0)
 
 
-def test_they_change_files_only_where_they_may_and_find_no_others(
+def test_limited_key_can_modify_and_find_only_permitted_files(
     page: Page, client: httpx.Client
 ) -> None:
     for name in ("a.txt", "mine/c.txt"):
@@ -90,7 +90,7 @@ def test_they_resolve_what_they_may_change_and_see_nothing_else(
     assert waits(client) == [f"{folder}/secret/torn.txt"]
 
 
-def test_they_see_the_past_of_what_they_may_read(
+def test_limited_key_sees_history_only_of_readable_files(
     page: Page, client: httpx.Client, ada: httpx.Client, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("404")
