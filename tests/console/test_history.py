@@ -26,7 +26,7 @@ def versions(page: Page) -> Locator:
     return page.get_by_role("region", name="Versions").get_by_role("listitem")
 
 
-def test_the_text_before_the_last_save_is_compared_and_brought_back_and_away_again(
+def test_previous_version_is_compared_restored_and_the_restore_undone(
     page: Page, client: httpx.Client, folder: str, plan: str
 ) -> None:
     now = read(client, plan)
@@ -57,7 +57,7 @@ def test_the_text_before_the_last_save_is_compared_and_brought_back_and_away_aga
     assert read(client, plan) == now
 
 
-def test_nothing_is_undone_over_what_somebody_else_wrote_since(
+def test_undo_does_not_overwrite_a_later_change_by_someone_else(
     page: Page, ada: httpx.Client, plan: str
 ) -> None:
     go(page, f"history{plan}")
@@ -69,7 +69,7 @@ def test_nothing_is_undone_over_what_somebody_else_wrote_since(
     assert read(ada, plan) == b"newer"
 
 
-def test_pictures_lie_beside_each_other(
+def test_image_versions_are_shown_side_by_side(
     page: Page, client: httpx.Client, ada: httpx.Client, folder: str
 ) -> None:
     for writer, colour in ((ada, "green"), (client, "navy")):
@@ -91,7 +91,7 @@ def test_a_comparison_asks_before_it_decodes_too_many_pixels(
     expect(page.get_by_role("img", name="map.png")).to_have_count(1)
 
 
-def test_a_part_of_a_name_and_a_day_lead_to_what_is_missing(
+def test_lost_file_is_found_by_partial_name_and_date(
     page: Page, client: httpx.Client, ada: httpx.Client, folder: str
 ) -> None:
     plan, now = f"{folder}/garden.md", b"Hedge, 12 m"
@@ -119,7 +119,7 @@ def test_a_part_of_a_name_and_a_day_lead_to_what_is_missing(
     expect(page.get_by_role("region", name="File contents")).to_contain_text("Hedge, 14 m")
 
 
-def test_a_folder_is_seen_as_it_was_made_so_again_and_back(
+def test_folder_restore_is_previewed_applied_and_undone(
     page: Page, client: httpx.Client, ada: httpx.Client, folder: str, plan: str
 ) -> None:
     now = read(client, plan)
@@ -147,7 +147,7 @@ def test_a_folder_is_seen_as_it_was_made_so_again_and_back(
     assert read(client, f"{folder}/new/rubbish.txt") == b"rubbish"
 
 
-def test_a_file_that_was_deleted_in_conflict_comes_back_with_all_its_versions(
+def test_undoing_deletion_of_a_conflicted_file_restores_all_its_versions(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/plan.txt")
