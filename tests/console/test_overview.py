@@ -35,7 +35,7 @@ def test_a_conflict_is_counted_and_leads_to_its_versions(
     expect(page).to_have_url(re.compile(f"#/conflicts{folder}/second.txt"))
 
 
-def test_the_page_is_light_and_nothing_of_it_is_asked_for_late(
+def test_page_is_small_and_preloads_all_its_scripts_and_styles(
     stranger: Page, node: NodeProcess
 ) -> None:
     lengths: list[int] = []
@@ -66,7 +66,7 @@ def test_the_page_is_light_and_nothing_of_it_is_asked_for_late(
     assert late == []
 
 
-def test_what_happened_last_is_there_at_once_and_news_come_by_themselves(
+def test_recent_changes_are_shown_on_load_and_update_live(
     stranger: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     client.post("/files/mkdir", json={"path": f"{folder}-new"}).raise_for_status()
