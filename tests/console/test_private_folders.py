@@ -46,7 +46,7 @@ def offered(page: Page, name: str) -> list[str]:
     return page.get_by_role("menuitem").all_inner_texts()
 
 
-def test_the_sign_says_what_it_is_and_how_to_open_it(
+def test_marker_file_explains_the_private_folder_and_how_to_open_it(
     here: Page, node: NodeProcess, folder: str
 ) -> None:
     look(here, "private-row")
@@ -59,7 +59,7 @@ def test_the_sign_says_what_it_is_and_how_to_open_it(
     audit(here, "private-sign")
 
 
-def test_the_store_offers_no_change_and_no_search(page: Page, folder: str) -> None:
+def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str) -> None:
     for place in "diary.private", "diary.private/BBB?show=CCC":
         go(page, f"files{folder}/{place}")
         expect(page.get_by_role("heading", name=HEADING)).to_be_visible()
@@ -71,7 +71,7 @@ def test_the_store_offers_no_change_and_no_search(page: Page, folder: str) -> No
     expect(told).to_have_text(f"{folder}/diary is private, so nodes cannot search it.")
 
 
-def test_the_address_of_the_sign_as_a_folder_leads_to_it(
+def test_folder_url_of_the_marker_file_shows_the_private_folder(
     page: Page, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("40[04]")
@@ -80,7 +80,7 @@ def test_the_address_of_the_sign_as_a_folder_leads_to_it(
 
 
 @pytest.mark.parametrize("name", ["diary", "diary.private/a.txt"])
-def test_no_upload_goes_over_or_into_it(
+def test_upload_over_or_into_a_private_folder_is_refused(
     here: Page, client: httpx.Client, folder: str, tmp_path: Path, name: str
 ) -> None:
     (tmp_path / name).parent.mkdir(exist_ok=True)
@@ -92,7 +92,7 @@ def test_no_upload_goes_over_or_into_it(
     assert sizes(client, folder).keys() == TREE.keys()
 
 
-def test_nothing_is_moved_into_the_store_and_it_is_not_renamed(
+def test_store_cannot_be_renamed_or_used_as_a_move_destination(
     here: Page, client: httpx.Client, folder: str
 ) -> None:
     refused = here.get_by_role("dialog").get_by_text("is private and can be modified only")
@@ -109,7 +109,7 @@ def test_nothing_is_moved_into_the_store_and_it_is_not_renamed(
     assert sizes(client, folder).keys() == TREE.keys()
 
 
-def test_deleting_one_half_takes_both_and_both_come_back(
+def test_marker_file_and_store_are_deleted_and_restored_together(
     here: Page, client: httpx.Client, folder: str, troubles: Troubles
 ) -> None:
     troubles.expect("404.*kdf.json")
@@ -127,7 +127,7 @@ def test_deleting_one_half_takes_both_and_both_come_back(
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
 
 
-def test_a_restore_says_that_it_stays(page: Page, client: httpx.Client, folder: str) -> None:
+def test_snapshot_restore_reports_private_folders_as_unchanged(page: Page, client: httpx.Client, folder: str) -> None:
     made = client.post("/versions/snapshots", json={"name": "before"}).json()
     for name in "plain.txt", "diary.private/AAA":
         delete(client, f"{folder}/{name}")
