@@ -26,7 +26,7 @@ def share(client: httpx.Client) -> Callable[..., str]:
     return make
 
 
-def test_a_folder_is_looked_at_and_downloaded(stranger: Page, share: Callable[..., str]) -> None:
+def test_shared_folder_can_be_browsed_and_downloaded(stranger: Page, share: Callable[..., str]) -> None:
     stranger.goto(share("/Photos", title="Summer <b>2026</b>"))
     expect(stranger.get_by_role("heading", name="Summer <b>2026</b>")).to_be_visible()
     expect(stranger.get_by_text("2 files")).to_have_count(2)
@@ -46,7 +46,7 @@ def test_a_folder_is_looked_at_and_downloaded(stranger: Page, share: Callable[..
     assert begun.value.suggested_filename == "Photos.zip"
 
 
-def test_a_long_list_is_said_to_be_on_its_way_and_no_file_waits_for_it(
+def test_slow_listing_shows_a_loading_indicator_and_does_not_delay_a_file_page(
     stranger: Page, share: Callable[..., str]
 ) -> None:
     url = share("/notes")
@@ -61,7 +61,7 @@ def test_a_long_list_is_said_to_be_on_its_way_and_no_file_waits_for_it(
     expect(stranger.get_by_role("button", name="Download")).to_be_visible()
 
 
-def test_the_first_names_of_a_long_folder_are_shown_while_the_others_come(
+def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
     stranger: Page, client: httpx.Client, folder: str, share: Callable[..., str]
 ) -> None:
     files = [{"path": f"{folder}/{at}.txt", "chunks": []} for at in range(1010)]
@@ -78,7 +78,7 @@ def test_the_first_names_of_a_long_folder_are_shown_while_the_others_come(
     expect(stranger.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
 
 
-def test_a_password_opens_the_page_for_a_day(
+def test_password_unlocks_the_page_and_is_remembered_after_a_reload(
     stranger: Page, troubles: Troubles, share: Callable[..., str]
 ) -> None:
     troubles.expect("401")
@@ -95,7 +95,7 @@ def test_a_password_opens_the_page_for_a_day(
     expect(stranger.get_by_role("link", name="shopping.txt")).to_be_visible()
 
 
-def test_files_are_handed_in(
+def test_files_are_uploaded_through_an_upload_link(
     stranger: Page, client: httpx.Client, folder: str, share: Callable[..., str]
 ) -> None:
     stranger.goto(share(folder, title="Photos for the yearbook", hand_in=True))
@@ -108,7 +108,7 @@ def test_files_are_handed_in(
     assert set(sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
 
-def test_the_maker_of_an_upload_link_is_told_who_can_read_the_uploads(
+def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
     page: Page, client: httpx.Client, folder: str, share: Callable[..., str]
 ) -> None:
     put(client, f"{folder}/inbox/a.txt", b"a")
@@ -124,7 +124,7 @@ def test_the_maker_of_an_upload_link_is_told_who_can_read_the_uploads(
     audit(page, "share-upload-made")
 
 
-def test_a_link_is_made_copied_and_ended(page: Page, client: httpx.Client) -> None:
+def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) -> None:
     go(page, "files")
     page.get_by_role("checkbox", name="Select Photos").check()
     page.get_by_role("button", name="Share", exact=True).click()
@@ -147,7 +147,7 @@ def test_a_link_is_made_copied_and_ended(page: Page, client: httpx.Client) -> No
     expect(ready.get_by_text("For the grandparents")).to_have_count(0)
 
 
-def test_a_file_that_was_refused_is_not_said_to_be_handed_in(
+def test_rejected_file_is_reported_as_not_uploaded(
     stranger: Page, folder: str, share: Callable[..., str], troubles: Troubles
 ) -> None:
     troubles.expect("status of [45]")
@@ -157,7 +157,7 @@ def test_a_file_that_was_refused_is_not_said_to_be_handed_in(
     expect(stranger.locator("#said")).to_have_text("Not uploaded: 1 file.")
 
 
-def test_a_name_cannot_pass_for_another_by_turning_its_end(
+def test_right_to_left_override_in_a_file_name_is_masked(
     stranger: Page, share: Callable[..., str], client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
