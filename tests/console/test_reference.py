@@ -8,7 +8,7 @@ from playwright.sync_api import Page, expect
 from tests.support.nodes import NodeProcess
 
 
-def test_an_address_leads_into_a_page_with_all_that_the_openapi_document_says(
+def test_reference_page_has_working_anchors_and_covers_the_openapi_document(
     stranger: Page, node: NodeProcess
 ) -> None:
     api = httpx.get(f"{node.url}/openapi.json").json()
