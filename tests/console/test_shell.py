@@ -35,7 +35,7 @@ def heading(page: Page, text: str) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text(text)
 
 
-def test_somebody_signs_in_with_a_key_and_out_again(
+def test_user_signs_in_with_a_key_and_signs_out(
     stranger: Page, node: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("401")
@@ -55,7 +55,7 @@ def test_somebody_signs_in_with_a_key_and_out_again(
     expect(key).to_be_visible()
 
 
-def test_a_link_signs_in_once_and_leaves_no_trace_in_the_address(
+def test_sign_in_link_works_once_and_is_removed_from_the_url(
     stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("401")
@@ -80,7 +80,7 @@ def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
         expect(pages.locator("[aria-current=page]")).to_contain_text(name)
 
 
-def test_the_keyboard_is_enough(page: Page) -> None:
+def test_console_can_be_navigated_by_keyboard(page: Page) -> None:
     go(page, "")
     page.reload()
     heading(page, "Your files are stored only on this node.")
@@ -96,7 +96,7 @@ def test_the_keyboard_is_enough(page: Page) -> None:
     expect(page.get_by_role("heading", level=1)).to_be_focused()
 
 
-def test_colours_are_those_of_the_system_until_somebody_wants_others(page: Page) -> None:
+def test_theme_follows_the_system_until_it_is_toggled(page: Page) -> None:
     scheme = "getComputedStyle(document.documentElement).colorScheme"
     page.emulate_media(color_scheme="dark")
     assert page.evaluate(scheme) == "dark"
@@ -122,7 +122,7 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
     heading(page, "Access")
 
 
-def test_a_node_that_restarts_brings_the_page_that_was_opened_and_loses_nothing_typed(
+def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     stranger: Page, mortal: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("ERR_|503|502")
@@ -150,7 +150,7 @@ def test_a_node_that_restarts_brings_the_page_that_was_opened_and_loses_nothing_
     expect(stranger.get_by_role("link", name="after.txt")).to_be_visible()
 
 
-def test_a_key_that_ends_asks_for_another_and_keeps_the_page(
+def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
     stranger: Page, node: NodeProcess, client: httpx.Client, troubles: Troubles
 ) -> None:
     troubles.expect("401")
@@ -170,7 +170,7 @@ def test_a_key_that_ends_asks_for_another_and_keeps_the_page(
     expect(address).to_have_value("https://files.example")
 
 
-def test_whoever_signs_in_again_is_signed_in_in_all_windows(
+def test_signing_in_again_applies_to_all_windows(
     stranger: Page, node: NodeProcess, troubles: Troubles
 ) -> None:
     troubles.expect("401")
@@ -194,7 +194,7 @@ def test_a_file_dropped_where_no_files_are_shown_does_not_leave_the_page(page: P
     assert page.evaluate(drop) is False
 
 
-def test_a_tab_that_is_opened_in_the_background_gives_its_connection_back(
+def test_background_tab_closes_its_event_stream(
     page: Page, node: NodeProcess
 ) -> None:
     """Browsers allow six connections per server, so six tabs would block every request."""
@@ -211,7 +211,7 @@ def test_a_tab_that_is_opened_in_the_background_gives_its_connection_back(
     wait_until(lambda: tab.evaluate("window.isClosed"))
 
 
-def test_signing_out_on_a_phone_says_when_it_failed(page: Page, troubles: Troubles) -> None:
+def test_failed_sign_out_on_a_phone_is_reported(page: Page, troubles: Troubles) -> None:
     troubles.expect("ERR_FAILED")
     page.set_viewport_size(PHONE)
     page.route("**/console/session", lambda route: route.abort())
