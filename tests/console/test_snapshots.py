@@ -40,7 +40,7 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     expect(page.get_by_role("heading", name="No snapshots yet")).to_be_visible()
 
 
-def test_what_changed_since_is_brought_back_file_by_file_and_away_again(
+def test_changes_since_a_snapshot_are_restored_per_file_or_folder_and_undone(
     page: Page, client: httpx.Client
 ) -> None:
     take(client, "Monday")
@@ -62,7 +62,7 @@ def test_what_changed_since_is_brought_back_file_by_file_and_away_again(
     assert client.get("/files/trip/list.txt").content == b"before"
 
 
-def test_everything_comes_back_after_a_question_by_keyboard_alone(
+def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
     page: Page, client: httpx.Client
 ) -> None:
     take(client, "Tuesday")
@@ -84,7 +84,7 @@ def test_everything_comes_back_after_a_question_by_keyboard_alone(
     assert client.get("/files/trip/list.txt").status_code == 404
 
 
-def test_looking_into_a_snapshot_leads_to_the_files_of_then(
+def test_browsing_a_snapshot_shows_files_that_were_deleted_since(
     page: Page, client: httpx.Client
 ) -> None:
     take(client, "Friday")
@@ -94,7 +94,7 @@ def test_looking_into_a_snapshot_leads_to_the_files_of_then(
     expect(page.get_by_text("trip", exact=True).first).to_be_visible()
 
 
-def test_taking_a_restore_back_takes_nothing_unseen_that_others_wrote_since(
+def test_undoing_a_restore_keeps_files_that_others_wrote_since(
     page: Page, client: httpx.Client
 ) -> None:
     take(client, "Saturday")
@@ -113,7 +113,7 @@ def test_taking_a_restore_back_takes_nothing_unseen_that_others_wrote_since(
     expect(page.get_by_role("link", name="theirs.txt")).to_be_visible()
 
 
-def test_the_snapshot_before_a_merge_has_a_name_for_people(page: Page) -> None:
+def test_snapshot_before_a_merge_has_a_readable_name(page: Page) -> None:
     arrive(page, "snapshots")
     named = "async (name) => (await import('/console/js/parts/words.js')).snapshotName(name)"
     assert page.evaluate(named, "auto-pre-join 2026-01-02 03:04:05.678") == "Before a merge"
