@@ -68,7 +68,7 @@ def english(page: Page, awaited: str) -> set[str]:
     return words - {"aeorsync", "root"}
 
 
-def test_all_texts_stand_in_the_one_file() -> None:
+def test_translation_file_contains_all_console_texts() -> None:
     command = [sys.executable, "-m", "tests.tools.console_texts", "--check"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
