@@ -32,7 +32,9 @@ def choose_photos(page: Page) -> None:
     page.get_by_role("combobox", name="Permissions for /Photos").select_option("add")
 
 
-def test_new_key_dialog_shows_permissions_and_usage_instructions(page: Page, node: NodeProcess) -> None:
+def test_new_key_dialog_shows_permissions_and_usage_instructions(
+    page: Page, node: NodeProcess
+) -> None:
     go(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
@@ -119,9 +121,7 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
         assert locked.get("/files").status_code == 401
 
 
-def test_new_user_can_be_created_in_the_new_key_dialog(
-    page: Page, stranger: Page
-) -> None:
+def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, stranger: Page) -> None:
     go(page, "access")
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("Office computer")
@@ -157,7 +157,9 @@ def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
     assert copied == ready.get_by_label("New API key").inner_text()
 
 
-def test_device_is_added_with_an_invitation_code(page: Page, stranger: Page, node: NodeProcess) -> None:
+def test_device_is_added_with_an_invitation_code(
+    page: Page, stranger: Page, node: NodeProcess
+) -> None:
     go(page, "access")
     press(page, "Add device")
     dialog = page.get_by_role("dialog", name="Add device")

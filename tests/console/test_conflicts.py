@@ -73,9 +73,7 @@ def test_versions_are_labeled_with_user_and_key_name(
         expect(page.get_by_role("region", name=f"Version: {name}")).to_be_visible()
 
 
-def test_keeping_both_files_can_be_undone(
-    page: Page, client: httpx.Client, folder: str
-) -> None:
+def test_keeping_both_files_can_be_undone(page: Page, client: httpx.Client, folder: str) -> None:
     disagree(client, f"{folder}/both.txt")
     opened(page)
     press(page, "Keep both files")
@@ -125,9 +123,7 @@ def test_phone_layout_shows_one_conflict_at_a_time(
     assert waits(client) == [f"{folder}/first.txt"]
 
 
-def test_three_versions_can_be_merged(
-    page: Page, client: httpx.Client, folder: str
-) -> None:
+def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: str) -> None:
     disagree(client, f"{folder}/three.txt", ADAS, BOBS, PLAN.replace(b"rest", b"harvest"))
     opened(page)
     expect(page.get_by_role("region", name="Version:")).to_have_count(3)

@@ -54,7 +54,9 @@ def test_changes_to_adjacent_lines_are_merged(page: Page) -> None:
     assert combine(page, b"a\nb\n", b"A\nb\n", b"a\nB\n") == b"A\nB\n"
 
 
-def test_overlapping_changes_or_ambiguous_encodings_are_not_merged_automatically(page: Page) -> None:
+def test_overlapping_changes_or_ambiguous_encodings_are_not_merged_automatically(
+    page: Page,
+) -> None:
     assert combine(page, b"a\nb\n", b"x\nb\n", b"y\nb\n") is None
     old, new = text(0).encode("cp1252"), text(3).encode()
     assert combine(page, text().encode("cp1252"), old, new) is None

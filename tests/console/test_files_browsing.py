@@ -222,7 +222,9 @@ def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: st
     expect(page.get_by_role("region", name="File contents")).to_contain_text("We are sorry")
 
 
-def test_range_selection_includes_rows_that_were_never_rendered(archive: Page, names: list[str]) -> None:
+def test_range_selection_includes_rows_that_were_never_rendered(
+    archive: Page, names: list[str]
+) -> None:
     archive.get_by_label("Select scan-0000.txt").check()
     archive.get_by_role("row").first.press("End")
     expect(archive.get_by_role("link", name=names[-1])).to_be_visible()
@@ -355,7 +357,9 @@ def test_folder_deleted_while_open_offers_its_parent_and_the_trash(
     says(page, f"{count} items")
 
 
-def test_missing_folder_shows_not_found_and_links_to_its_parent(page: Page, troubles: Troubles) -> None:
+def test_missing_folder_shows_not_found_and_links_to_its_parent(
+    page: Page, troubles: Troubles
+) -> None:
     troubles.expect("404")
     go(page, "files/notes/gone")
     expect(page.get_by_role("heading", name="Folder not found")).to_be_visible()

@@ -90,7 +90,9 @@ def test_moving_several_files_can_be_undone(here: Page, client: httpx.Client, fo
     assert sizes(client, folder).keys() == set(TREE)
 
 
-def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(here: Page, client: httpx.Client, folder: str) -> None:
+def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
+    here: Page, client: httpx.Client, folder: str
+) -> None:
     act(here, "inner", "Delete")
     expect(here.get_by_role("link", name="inner")).to_be_hidden()
     press(here, "Undo")
@@ -172,9 +174,7 @@ def test_files_and_folders_are_downloaded_by_the_browser_itself(here: Page) -> N
     assert names == {"a.txt", "inner/c.txt", "inner/deep/d.txt"}
 
 
-def test_folder_is_restored_from_a_snapshot(
-    here: Page, client: httpx.Client, folder: str
-) -> None:
+def test_folder_is_restored_from_a_snapshot(here: Page, client: httpx.Client, folder: str) -> None:
     made = client.post("/versions/snapshots", json={"name": "with inner"}).raise_for_status()
     delete(client, f"{folder}/inner")
     go(here, f"files{folder}?at={made.json()['id']}")

@@ -306,9 +306,7 @@ def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
     expect(uploads(here)).to_be_hidden()
 
 
-def test_device_sleep_does_not_inflate_the_estimated_time_left(
-    here: Page, tmp_path: Path
-) -> None:
+def test_device_sleep_does_not_inflate_the_estimated_time_left(here: Page, tmp_path: Path) -> None:
     held: list[Route] = []
     here.route(SENDING, lambda route: held.append(route))  # noqa: PLW0108
     choose(here, "Files", large(tmp_path / "film.bin", 10 * MIB))

@@ -127,7 +127,9 @@ def test_marker_file_and_store_are_deleted_and_restored_together(
     wait_until(lambda: sizes(client, folder).keys() == TREE.keys())
 
 
-def test_snapshot_restore_reports_private_folders_as_unchanged(page: Page, client: httpx.Client, folder: str) -> None:
+def test_snapshot_restore_reports_private_folders_as_unchanged(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
     made = client.post("/versions/snapshots", json={"name": "before"}).json()
     for name in "plain.txt", "diary.private/AAA":
         delete(client, f"{folder}/{name}")

@@ -26,7 +26,9 @@ def share(client: httpx.Client) -> Callable[..., str]:
     return make
 
 
-def test_shared_folder_can_be_browsed_and_downloaded(stranger: Page, share: Callable[..., str]) -> None:
+def test_shared_folder_can_be_browsed_and_downloaded(
+    stranger: Page, share: Callable[..., str]
+) -> None:
     stranger.goto(share("/Photos", title="Summer <b>2026</b>"))
     expect(stranger.get_by_role("heading", name="Summer <b>2026</b>")).to_be_visible()
     expect(stranger.get_by_text("2 files")).to_have_count(2)

@@ -194,9 +194,7 @@ def test_a_file_dropped_where_no_files_are_shown_does_not_leave_the_page(page: P
     assert page.evaluate(drop) is False
 
 
-def test_background_tab_closes_its_event_stream(
-    page: Page, node: NodeProcess
-) -> None:
+def test_background_tab_closes_its_event_stream(page: Page, node: NodeProcess) -> None:
     """Browsers allow six connections per server, so six tabs would block every request."""
     tab = page.context.new_page()
     tab.add_init_script("""{

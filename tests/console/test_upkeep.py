@@ -8,7 +8,7 @@ from tests.support.browser import audit, look, sign_in
 from tests.support.nodes import NodeProcess
 
 
-def test_the_node_tells_how_it_is_and_checks_its_files(page: Page) -> None:
+def test_page_shows_node_status_and_verifies_files(page: Page) -> None:
     arrive(page, "upkeep")
     expect(page.get_by_role("heading", name="Snapshot retention")).to_be_visible()
     expect(page.get_by_text("Free", exact=False).first).to_be_visible()
@@ -17,7 +17,7 @@ def test_the_node_tells_how_it_is_and_checks_its_files(page: Page) -> None:
     audit(page, "upkeep")
 
 
-def test_space_is_freed_after_saying_how_much(page: Page) -> None:
+def test_freeing_space_shows_an_estimate_first(page: Page) -> None:
     arrive(page, "upkeep")
     press(page, "Estimate: Free up space")
     dialog = page.get_by_role("dialog", name="Free up space")
@@ -28,7 +28,7 @@ def test_space_is_freed_after_saying_how_much(page: Page) -> None:
     press(dialog, "Cancel")
 
 
-def test_the_timetable_and_how_long_snapshots_stay_are_changed_by_keyboard(
+def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     page: Page, client: httpx.Client
 ) -> None:
     arrive(page, "upkeep")
@@ -56,7 +56,7 @@ def test_the_timetable_and_how_long_snapshots_stay_are_changed_by_keyboard(
     assert (kept["auto_months"], kept["manual_months"]) == (3, 0)
 
 
-def test_the_timetable_goes_by_the_day_and_the_clock_of_whoever_looks(
+def test_schedule_uses_the_browser_time_zone(
     browser: Browser, node: NodeProcess, client: httpx.Client
 ) -> None:
     # This time zone is UTC+3, and was UTC+2 in past winters.
