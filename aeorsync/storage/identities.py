@@ -16,17 +16,17 @@ def first_head(node: int) -> Head:
 
 
 def new_incarnation() -> int:
-    """Return a random id, 1 to 2**63 - 1, for the first half of a database's dots."""
+    """Return a random id from 1 to 2**63 - 1, the first half of a database's dots."""
     return randomness.nonzero(63)
 
 
 def new_node_id() -> int:
-    """Return a random node id, 1 to 2**53 - 1, exact in JSON numbers."""
+    """Return a random node id from 1 to 2**53 - 1, which JSON represents exactly."""
     return randomness.nonzero(53)
 
 
 def is_used(store: Store) -> bool:
-    """Whether a node has ever used a store."""
+    """Return whether a node has ever used a store."""
     return _ID.read(store) is not None
 
 

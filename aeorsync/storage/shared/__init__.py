@@ -1,1 +1,1 @@
-"""Keeps a node's data in PostgreSQL and S3, so that several processes can be one node."""
+"""Stores a node's data in PostgreSQL and S3, so several processes can form one node."""

@@ -1,7 +1,7 @@
-"""Calls a bucket, and says what its answers mean.
+"""Sends requests to an S3 bucket and interprets the responses.
 
-Only an object's own ``NoSuchKey`` says that it is not there. A 404 without that is the word of
-somebody in between, such as a proxy whose server restarts.
+Only a ``NoSuchKey`` error proves that an object is missing. A 404 without that code comes from an
+intermediary, such as a proxy whose backend is restarting.
 """
 
 import http.client
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from obstore import ObjectMeta
 
 _MISSING: Final = re.compile(r"<Code>\s*NoSuchKey\s*</Code>|No data in memory found")
-"""What a bucket says of an object that it lacks; the second one is in memory, for tests."""
+"""Matches the error for a missing object. The second form is from the in-memory test store."""
 _CERTIFICATE: Final = re.compile(r"InvalidCertificate\(\s*(\w+)")
 _ANSWER: Final = re.compile(r"status code: ([45]\d\d[\w ]*)(?:.*?<Code>(\w+)<)?", re.DOTALL)
 _REGION: Final = re.compile(r"<Region>([\w-]+)<")
@@ -56,11 +56,11 @@ _HINTS: Final = {
     "AccessDenied": "the key may not do this: look at its rights",
 }
 _FULL: Final = {"QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"}
-"""Codes of a bucket that takes no more."""
+"""Error codes that mean the bucket is full."""
 
 
 _MOST: Final = 64
-"""Requests at a time. If the bucket hangs, the others are told so after `_PATIENCE_S`."""
+"""Maximum number of concurrent requests. Further requests fail after waiting `_PATIENCE_S`."""
 _PATIENCE_S: Final = 1.0
 _PAUSES_S: Final = (0.1, 0.5, 2.0)
 _BUSY: Final = {429, 500, 502, 503, 504}
@@ -74,11 +74,11 @@ _LOCAL: Final = {"localhost", "127.0.0.1", "::1"}
 
 
 class Bucket:
-    """A folder of a bucket. Safe from any thread; whoever asks it holds up nobody else."""
+    """A prefix in a bucket. Thread-safe, and a waiting caller does not block others."""
 
     def __init__(self, objects: ObjectStore) -> None:
         self._objects = objects
-        self._pause = threading.Event()  # never set: waiting for it is a pause
+        self._pause = threading.Event()  # never set; used only to sleep
         self._places = threading.BoundedSemaphore(_MOST)
 
     @contextmanager
@@ -100,10 +100,10 @@ class Bucket:
                 self._places.release()
 
     def put(self, name: str, body: bytes | bytearray) -> None:
-        """Store an object; durable on return.
+        """Store an object durably.
 
-        Raises `FullError` if the bucket takes no more, and `UnavailableError` if it refused, or
-        does not answer.
+        Raises `FullError` if the bucket is full, and `UnavailableError` if the bucket rejects the
+        request or does not respond.
         """
         with self._asking():
             if isinstance(self._objects, S3Store):
@@ -112,7 +112,7 @@ class Bucket:
                 obstore.put(self._objects, name, body, use_multipart=False)
 
     def _send(self, objects: S3Store, name: str, body: bytes | bytearray) -> None:
-        """Send an object, again if the server is busy for a moment."""
+        """Upload an object, retrying if the server is temporarily busy."""
         for pause_s in (*_PAUSES_S, None):
             try:
                 send(obstore.sign(objects, "PUT", name, _VALID), body)
@@ -125,16 +125,16 @@ class Bucket:
                 return
 
     def read(self, name: str, at: int, size: int) -> bytes:
-        """Return a part of an object; shorter at its end.
+        """Return a byte range of an object, truncated at the end of the object.
 
-        Raises `FileNotFoundError` if the bucket itself says that it has no such object, and
-        `UnavailableError` if it does not answer, or somebody else does.
+        Raises `FileNotFoundError` if the bucket itself reports that the object is missing. Raises
+        `UnavailableError` if the bucket does not respond or an intermediary responds instead.
         """
         with self._asking():
             return bytes(obstore.get_range(self._objects, name, start=at, end=at + size))
 
     def list(self, folder: str) -> "Iterator[ObjectMeta]":
-        """Yield what is told of each object in a folder."""
+        """Yield the metadata of each object in a folder."""
         with self._asking():
             pages = iter(obstore.list(self._objects, prefix=folder))
         while True:
@@ -145,13 +145,13 @@ class Bucket:
             yield from page
 
     def remove(self, names: Sequence[str]) -> None:
-        """Remove objects; those that are gone already are no error."""
+        """Delete objects, ignoring those that no longer exist."""
         with suppress(FileNotFoundError), self._asking():
             obstore.delete(self._objects, list(names))
 
 
 def refused(error: Exception) -> UnavailableError:
-    """Turn an error of a bucket into ours; it says what to do."""
+    """Convert a bucket error into an `UnavailableError` that suggests a remedy."""
     told = _told(error)
     if _OTHER_REGION in told:
         return UnavailableError(f"the bucket refuses this: {_HINTS['PermanentRedirect']}")
@@ -180,12 +180,12 @@ def refused(error: Exception) -> UnavailableError:
 
 
 def _told(error: Exception) -> str:
-    """Return what an error says, without what the library adds for its authors."""
+    """Return an error's message without the library's debug details."""
     return str(error).partition("\n\nDebug source:")[0].strip()
 
 
 class AnswerError(OSError):
-    """The server answered, and did not take the object."""
+    """The server rejected an upload with an HTTP error response."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(f"Server returned non-2xx status code: {status} {text}")
@@ -193,14 +193,14 @@ class AnswerError(OSError):
 
 
 def send(url: str, body: bytes | bytearray) -> None:
-    """Store an object at a signed address; durable on return.
+    """Upload an object durably to a presigned URL.
 
-    The library that asks buckets limits the time of a whole request. On a slow line, one that lets
-    a pack through would be far too long for a server that hangs. So the library only signs the
-    address, and here silence is what ends a request.
+    The S3 library's timeout covers a whole request. A timeout long enough to upload a pack over a
+    slow connection would be far too long for a server that hangs. The library therefore only signs
+    the URL, and this function uses an inactivity timeout.
 
-    Raises `AnswerError` if the server refuses it, and `OSError` if it does not answer, or takes
-    nothing for `SILENCE_S`.
+    Raises `AnswerError` if the server rejects the object, and `OSError` if the server does not
+    respond or accepts no data for `SILENCE_S`.
     """
     place = urlsplit(url)
     connection, target, fields = _route(place)
@@ -215,7 +215,7 @@ def send(url: str, body: bytes | bytearray) -> None:
                 connection.send(view[at : at + _SLICE])
             _see_it_off(connection.sock)
         except (BrokenPipeError, ConnectionResetError):
-            pass  # who refuses may say so before all has come
+            pass  # the server may send its rejection before the body is complete
         answer = connection.getresponse()
         told = answer.read(_MOST_TOLD).decode("utf-8", "replace")
     except http.client.HTTPException as error:
@@ -228,14 +228,14 @@ def send(url: str, body: bytes | bytearray) -> None:
 
 
 def is_local(host: str) -> bool:
-    """Whether a host is this machine: no proxy can reach it, and nobody listens on the way."""
+    """Return whether a host is loopback, which no proxy or eavesdropper can reach."""
     return host in _LOCAL or host.startswith("127.")
 
 
 def _see_it_off(line: socket) -> None:
-    """Wait until the other end has all that the system has taken from us, which may be much."""
-    # An answer ends that at once. Over TLS, other things may come before it.
-    heard = select.poll()  # select() takes no descriptor above 1023
+    """Wait until the server has acknowledged the send buffer, which may be large."""
+    # A response ends the wait early, except over TLS, where other records may arrive first.
+    heard = select.poll()  # select() does not support descriptors above 1023
     if not isinstance(line, ssl.SSLSocket):
         heard.register(line, select.POLLIN)
     clock, look_s = SystemClock(), 0.001
@@ -251,13 +251,13 @@ def _see_it_off(line: socket) -> None:
 
 
 def _unsent(line: socket) -> int:
-    """Return how many bytes the other end has not confirmed."""
+    """Return the number of bytes that the server has not acknowledged."""
     size: int = struct.unpack("i", ioctl(line, TIOCOUTQ, b"\0" * 4))[0]
     return size
 
 
 def _route(place: SplitResult) -> tuple[http.client.HTTPConnection, str, dict[str, str]]:
-    """Return a connection, the target of a request, and further header fields."""
+    """Return the connection, request target and extra headers, using a proxy if set."""
     host, is_secure = place.hostname or "", place.scheme == "https"
     target = f"{place.path}?{place.query}"
     proxies = getproxies_environment()
@@ -285,6 +285,6 @@ def _connection(host: str, port: int | None, *, is_secure: bool) -> http.client.
 @cache
 def _trust() -> ssl.SSLContext:
     context = ssl.create_default_context()
-    # Some authorities of people's own lack fields that newer versions of Python insist on.
+    # Some private CA certificates lack fields that newer Python versions require.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context

@@ -1,4 +1,4 @@
-"""Keeps the chunks of a shared store: first in memory, then in the database or in packs."""
+"""Stores a shared store's chunks: first in memory, then in the database or in packs."""
 
 import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -69,9 +69,10 @@ class Chunks(Records):
     """Base class of `storage.shared.store.SharedStore`; `Store` documents its methods."""
 
     _drafter = 0
-    """The thread that has the turn. It waits for no bucket, since all others wait for it."""
+    """The thread that holds the write lock. It never waits for the bucket, as it blocks all
+    writers."""
     _needed: set[bytes]
-    """Chunks that this thread touched or put: its commit may need them."""
+    """Chunks that the lock holder touched or stored, which its commit may need."""
     _postgres: Postgres
     _wall: WallClock
     _packs: ObjectPacks
@@ -86,11 +87,11 @@ class Chunks(Records):
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
         """See the contract."""
         if self._is_drafting:
-            self._needed.update(chunk.id for chunk in chunks)  # the commit leaves what is held
+            self._needed.update(chunk.id for chunk in chunks)  # the commit skips stored chunks
         elif not are_missing:
             fresh = self.touch([chunk.id for chunk in chunks])
             chunks = [chunk for chunk in chunks if chunk.id in fresh]
-        # Who sends little waits for no bucket, though others may have nearly filled a pack.
+        # Small writes never wait for the bucket, even if other writers have nearly filled a pack.
         is_large = sum(len(chunk.data) for chunk in chunks) > _LITTLE
         if chunks and self._pending.put(chunks, uploads=is_large and not self._is_drafting):
             self.flush()
@@ -130,10 +131,10 @@ class Chunks(Records):
         return unknown - held.keys()
 
     def _without_lost(self, held: dict[bytes, int]) -> dict[bytes, int]:
-        """Return those chunks whose pack is there, by the number of that; 0 is the database.
+        """Filter a mapping of chunk id to pack number down to packs that still exist.
 
-        Somebody is about to rely on them, and not to send them again. A pack that was there a
-        moment ago is not looked for.
+        Pack 0 is the database. A client is about to rely on the returned chunks and will not
+        upload them again. Packs that were seen recently are not checked again.
         """
         gone = self._sights.missing({pack for pack in held.values() if pack})
         if not gone:
@@ -188,7 +189,7 @@ class Chunks(Records):
         found, places = self._locate(ids)
         sound = {name for name, chunk in found.items() if is_sound(chunk)}
         self._pending.drop(found.keys() - sound)
-        # The bucket may have sent wrong bytes only once. If it does not answer, nobody knows.
+        # The bad read may have been transient. If the bucket does not respond, nothing is known.
         self._packs.forget()
         read, _ = self._packs.read(places)
         sound.update(name for name, chunk in read.items() if is_sound(chunk))
@@ -205,15 +206,15 @@ class Chunks(Records):
         return self._claim.objection()
 
     def _lose(self, places: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
-        """Remove lost chunks from the index, and record where they were.
+        """Remove lost chunks from the index and record their former locations.
 
-        ``places`` are where the bucket has to have them, and says that it has not; ``others`` are
-        those that the database itself may lack, or have damaged. Raises `UnavailableError`, and
-        changes nothing, if it may not be the bucket where they were.
+        ``places`` holds the locations that the bucket reports as missing. ``others`` lists chunks
+        that may be missing or damaged in the database itself. Raises `UnavailableError` and
+        changes nothing if this may be the wrong bucket.
         """
         if places and not is_lost(self._claim.look()):
             raise self._claim.doubt()
-        # What was sent again or moved meanwhile is at another place, and stays.
+        # Chunks that were uploaded again or moved meanwhile have a new location and are kept.
         self._pending.drop([name for name, at in places.items() if self._pending.get(name) == at])
 
         def work(db: Db) -> None:
@@ -229,11 +230,11 @@ class Chunks(Records):
     def _read(
         self, ids: Collection[bytes]
     ) -> tuple[dict[bytes, StoredChunk], dict[bytes, Location]]:
-        """Return the chunks that can be read, and the places of those that are gone there."""
+        """Return the readable chunks and the locations of the missing chunks."""
         failed: dict[bytes, Location] = {}
         while True:
             found, places = self._locate(ids)
-            # Packing may have moved a chunk since its lookup; then it is read at its new place.
+            # Compaction may have moved a chunk since the lookup. If so, read the new location.
             fresh = {name: at for name, at in places.items() if at != failed.get(name)}
             read, gone = self._packs.read(fresh)
             found.update(read)
@@ -247,7 +248,7 @@ class Chunks(Records):
     def _locate(
         self, ids: Collection[bytes]
     ) -> tuple[dict[bytes, StoredChunk], dict[bytes, Location]]:
-        """Return the chunks in memory and in the database, and the places of all others."""
+        """Return the chunks in memory or the database, and the locations of the rest."""
         found: dict[bytes, StoredChunk] = {}
         places: dict[bytes, Location] = {}
         rest: list[bytes] = []
@@ -314,7 +315,7 @@ class Chunks(Records):
         return self._hold_again(places)
 
     def _hold_again(self, places: dict[bytes, Location]) -> set[bytes]:
-        """Put those chunks into the index again that are intact at these places."""
+        """Add chunks back to the index if they are intact at the given locations."""
         self._packs.forget()
         read, _ = self._packs.read(places)
         sound = {name: places[name] for name, chunk in read.items() if is_sound(chunk)}
@@ -331,7 +332,7 @@ class Chunks(Records):
 
 
 def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
-    """Remove those chunks that are damaged in the database; return these, and unknown ones."""
+    """Delete chunks that are damaged in the database. Return damaged and unknown ids."""
     query = f"{_PLACES} = ANY(%b::bytea[]) ORDER BY id FOR UPDATE OF chunks"
     damaged, sound = [], set()
     for name, pack, _, _, size, codec, data in db.execute(query, (list(ids),), binary=True):
@@ -349,15 +350,15 @@ def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
 
 
 class Packing:
-    """Moves chunks between packs. One thread of one process at a time.
+    """Compacts packs by moving chunks. Only one thread of one process may run it at a time.
 
-    A chunk is copied first, then its row in the index changes, so a crash leaves a copy too many.
-    The old pack stays as long as a backup of the database may need it, that is for `BACKUP_DAYS`,
-    unless somebody says that none does. Nobody else needs it: who still has the place of a moved
-    chunk looks for it again. These stay all the same:
+    A chunk is copied before its index row is updated, so a crash leaves only a redundant copy. The
+    old pack is retained for `BACKUP_DAYS`, because a database backup may need it, unless the
+    caller shortens that period. Readers do not need the old pack: a reader with a stale location
+    looks the chunk up again. Two kinds of packs are retained regardless:
 
-    - packs with chunks that could not be read, since they may come again;
-    - packs that were announced, and may still be on their way.
+    - packs with unreadable chunks, which may become readable again;
+    - packs that were announced and may still be uploading.
     """
 
     def __init__(
@@ -368,9 +369,10 @@ class Packing:
         spared: Callable[[], Collection[int]],
         backup_days: int,
     ) -> None:
-        """Begin.
+        """Initialize the compactor.
 
-        ``look`` returns whose the bucket is. ``spared`` returns the packs that are never removed.
+        ``look`` returns the ownership of the bucket. ``spared`` returns the packs that must never
+        be deleted.
         """
         self._postgres = postgres
         self._packs = packs
@@ -387,9 +389,9 @@ class Packing:
         return Compacted(len(due) + len(rows), moved, sum(due) + later)
 
     def run(self, garbage: float, goes_on: Callable[[], bool]) -> Compacted:
-        """Do all there is to do; see `Store.compact`.
+        """Run all pending compaction. See `Store.compact`.
 
-        What gives room comes first, and what needs some last, since the bucket may be full.
+        The bucket may be full, so steps that free space run before steps that need space.
         """
         done = self._remove_old(Compacted())
         try:
@@ -414,7 +416,7 @@ class Packing:
         return done if self._days else self._remove_old(done)
 
     def _small(self) -> Iterator[list[StoredChunk]]:
-        """Yield the chunks in the database, as many at a time as one pack has."""
+        """Yield the chunks stored in the database, in pack-sized groups."""
         group: list[StoredChunk] = []
         size, after = 0, b""
         while rows := self._postgres.rows(_SMALL, (after,)):
@@ -429,7 +431,7 @@ class Packing:
             yield group
 
     def _empty(self, number: int) -> list[bytes]:
-        """Move all chunks out of a pack; return those that are damaged there."""
+        """Move all chunks out of a pack and return the ids of the damaged chunks."""
         query = "SELECT id, pack, at, stored, size, codec FROM chunks WHERE pack = %s ORDER BY at"
         places = {row[0]: Location(*row[1:]) for row in self._postgres.rows(query, (number,))}
         read, gone = self._packs.read(places)
@@ -461,16 +463,16 @@ class Packing:
         self._postgres.write(work)
 
     def _due(self) -> dict[int, int]:
-        """Return the packs that nobody needs any more, and their sizes."""
+        """Return the sizes of the packs that are no longer needed, by pack number."""
         found = dict(self._postgres.rows(_DUE, (self._days,)))
-        # Asked afterwards: a reader may have failed to read the last chunks of a pack just now.
+        # Checked after the query: a reader may have just failed to read a pack's last chunks.
         spared = self._spared() if found else ()
         return {number: size for number, size in found.items() if number not in spared}
 
     def _remove_old(self, done: Compacted) -> Compacted:
-        """Remove the packs that nobody needs any more, and add them to what was done.
+        """Delete the packs that are no longer needed and add them to the totals.
 
-        Only those that this database has announced: what it does not know may be somebody else's.
+        Only packs that this database announced are deleted. Unknown packs may have another owner.
         """
         query = f"UPDATE packs SET dead = now() WHERE dead IS NULL AND {_UNUSED}"  # noqa: S608
         self._postgres.write(lambda db: db.execute(query))

@@ -1,27 +1,30 @@
-"""Knows whose a folder of the bucket is: that of this node, and of this very database.
+"""Verifies that a bucket folder belongs to this node and to this exact database.
 
-An empty object ``node/ID`` names the node. In another folder, the others would not find what this
-process uploads.
+An empty object ``node/ID`` identifies the node. If a process uploaded to a different folder, the
+other processes would not find its uploads.
 
-A *mark* ``node/ID-NUMBER`` names a moment of the database, which writes one every hour. A copy of
-the database, as for a drill, has the marks from before it was made. So it finds one that it does
-not know, and from then on it removes nothing from the bucket (`core.lost_bytes`).
+A *mark* ``node/ID-NUMBER`` identifies a point in the database's history. The database writes one
+every hour. A copy of the database, such as one made for a restore drill, knows only the marks that
+predate the copy. When the copy finds an unknown mark, it stops deleting from the bucket
+(`core.lost_bytes`). A mark is written in three steps:
 
-    1. the number goes into the table ``marks``
-    2. the object is written, then the row says so
-    3. the mark that the same process wrote before is removed
+    1. the number is inserted into the table ``marks``
+    2. the object is written, then the row is updated to record that
+    3. the previous mark of the same process is deleted
 
-Who dies in between leaves a mark too many, or a row without one; both are harmless.
+A crash between steps leaves an extra mark or a row without a mark. Both are harmless.
 
-The copy may also be younger than the last mark, while the real database is stopped. So a database
-that is not at its home (`Home`) knows no mark, until a process that used it all
-the time, or a person who removes the marks, has said that it goes on there.
+A copy can also be newer than the last mark, if the original database is stopped. A database that
+is not at its recorded location (`Home`) therefore recognizes no marks. The new location is
+accepted when a process has used the database throughout the move, or when an operator deletes the
+marks.
 
-Whoever begins away from home, or finds that his newest mark has gone, is a copy. He writes no
-mark, and disturbs nobody. If he is at home, and the newest is still there beside one that is
-unknown, nobody can say which of the two is the copy. Then both write marks, and neither removes
-anything until a person has stopped one, and removed its marks. A process leaves the last mark of
-its predecessor for `_LEFT_DAYS`, so a database that was stopped for days takes part.
+A database is treated as a copy if it starts at another location or finds that its newest mark is
+gone. A copy writes no marks and does not affect the original. If a database is at its recorded
+location and finds its newest mark next to an unknown mark, either database could be the copy. Both
+then write marks, and neither deletes anything until an operator stops one and deletes its marks. A
+process leaves its predecessor's last mark in place for `_LEFT_DAYS`, so this also works for a
+database that was stopped for days.
 """
 
 import socket
@@ -44,7 +47,7 @@ from aeorsync.storage.store.movable import MOVE, refuse_moved
 from aeorsync.storage.store.notes import RAW, Note, NoteStore, packed
 
 _CLAIMED: Final = Note(MOVE, "bucket", RAW)
-"""A local record that stays behind when the data is moved."""
+"""A local record that is not copied when the data is moved."""
 _FOLDER: Final = "node"
 _EVERY_S: Final = 3600
 _LEFT_DAYS: Final = 30
@@ -61,9 +64,9 @@ _ASK: Final = (
 
 
 def require_unused(bucket: Bucket) -> None:
-    """Refuse to make a store in a folder of the bucket that another one has.
+    """Refuse to create a store in a bucket folder that another store uses.
 
-    Raises `CorruptError` if it has packs, or names a node.
+    Raises `CorruptError` if the folder contains packs or a node id.
     """
     if any(bucket.list(_FOLDER)) or any(sizes_in(bucket)):
         raise CorruptError(
@@ -74,10 +77,10 @@ def require_unused(bucket: Bucket) -> None:
 
 
 class Claim:
-    """What the bucket says of its owner. Safe from any thread."""
+    """Checks and records the ownership of the bucket folder. Thread-safe."""
 
     def __init__(self, store: Store, postgres: Postgres, bucket: Bucket, wall: WallClock) -> None:
-        # What to do about another copy of the database that the last look has found.
+        # Advice for the operator if the last check found another copy of the database.
         self.held_back: str | None = None
         self._store = store
         self._postgres = postgres
@@ -92,7 +95,7 @@ class Claim:
         return self._store.head().node
 
     def look(self) -> StorageOwnership:
-        """Return whose the folder of the bucket is now."""
+        """Return the current ownership of the bucket folder."""
         try:
             names = self._names()
         except UnavailableError:
@@ -106,7 +109,7 @@ class Claim:
         )
 
     def objection(self) -> str | None:
-        """Return why nothing may be removed from the bucket now; None if garbage may go."""
+        """Return why deleting from the bucket is unsafe, or None if it is safe."""
         try:
             names = self._names()
         except UnavailableError as error:
@@ -131,9 +134,9 @@ class Claim:
         return self.held_back
 
     def confirm(self) -> None:
-        """Check that what the bucket has just taken went to the folder that the node claimed.
+        """Check that the latest upload went to the folder that the node claimed.
 
-        Raises `UnavailableError` if it did not, or nobody knows.
+        Raises `UnavailableError` if it did not, or if that cannot be determined.
         """
         if _CLAIMED.read(self._store) is None:
             return
@@ -141,7 +144,7 @@ class Claim:
             raise self.doubt()
 
     def doubt(self) -> UnavailableError:
-        """Return the error for a bucket that may be another one than before."""
+        """Return the error for a bucket that may not be the one used before."""
         return UnavailableError(
             "the bucket does not show what it has to have, and may not be the right one; nothing"
             " was changed. If it is, and its objects are lost, put an empty object"
@@ -149,7 +152,7 @@ class Claim:
         )
 
     def is_due(self) -> bool:
-        """Whether it is time for a new mark; each hour this is true once."""
+        """Return whether a new mark is due. Returns True once per hour."""
         with self._turn:
             now = self._wall.monotonic()
             if now < self._due:
@@ -158,14 +161,14 @@ class Claim:
         return True
 
     def mark(self) -> None:
-        """Write a new mark, and tell people if another copy of the database has one there."""
+        """Write a new mark, and log a warning if another copy of the database has one."""
         if self.renew() is StorageOwnership.COPIED:
             log.warning("nothing is removed", reason=self.objection())
         else:
             self.held_back = None
 
     def renew(self) -> StorageOwnership:
-        """Write a new mark, unless this database is a copy; return whose the folder is."""
+        """Write a new mark unless this database is a copy. Return the ownership."""
         marks = self._marks(self._names())
         known = self._known(marks)
         is_copy = not self._is_at_home() or self._was_replaced(marks)
@@ -189,11 +192,12 @@ class Claim:
         return StorageOwnership.OURS if marks <= known else StorageOwnership.COPIED
 
     def begin(self, packs: ObjectPacks, known_packs: Collection[int]) -> None:
-        """Check that the folder of the bucket is that of the node, and claim it.
+        """Check that the bucket folder belongs to this node, and claim it.
 
-        If the bucket does not let it look, the process begins: the others work without it, too.
+        If the bucket cannot be listed, the process starts anyway, because the other processes also
+        keep working without the bucket.
 
-        Raises `CorruptError` if it is another folder.
+        Raises `CorruptError` if the folder is the wrong one.
         """
         refuse_moved(self._store)
         try:
@@ -208,10 +212,10 @@ class Claim:
             _CLAIMED.write(self._store, b"")
 
     def is_claimed(self, packs: ObjectPacks, known_packs: Collection[int]) -> bool:
-        """Return whether the folder of the bucket names the node; if not, nobody has claimed it.
+        """Return True if the folder has this node's id, and False if it is unclaimed.
 
-        ``known_packs`` are some that are there, if the database knows any. Raises `CorruptError`
-        if it is another folder.
+        ``known_packs`` lists some packs that must exist, if the database knows any. Raises
+        `CorruptError` if the folder is the wrong one.
         """
         node, names = self._node, self._names()
         owners = {name for name in names if name.isdecimal()}
@@ -241,11 +245,11 @@ class Claim:
         return {name for (name,) in self._postgres.rows(query, (list(marks),))}
 
     def _is_at_home(self) -> bool:
-        """Whether the database is where it was, or was moved while this process used it."""
+        """Return whether the database has not moved, or moved while this process used it."""
         return self._own is not None or is_at_home(self._store, self._postgres)
 
     def _was_replaced(self, marks: Collection[str]) -> bool:
-        """Whether the last mark that this database knows is not there any more."""
+        """Return whether this database's newest mark is missing from the bucket."""
         query = "SELECT name FROM marks WHERE is_there ORDER BY made DESC LIMIT 1"
         return any(name not in marks for (name,) in self._postgres.rows(query))
 
@@ -254,17 +258,18 @@ class Claim:
 
 
 class Home(msgspec.Struct, frozen=True, array_like=True):
-    """Where a database runs; see the module. The last address is the first of `addresses`.
+    """The location where a database runs. `addresses` lists the newest address first.
 
-    A dump that was put back, or the clone of a disk, has all that the real database has. Only its
-    place is another one:
+    A restored dump or a cloned disk has the same contents as the original database. Only the
+    location differs:
 
-        server     the installation, the database and the schema: a dump is always in another one
-        address    how processes reach the server: the clone of a disk has another one
-        run        since when the server runs: no copy has that
+        server     the installation, database and schema, which always differ for a dump
+        address    how processes reach the server, which differs for a cloned disk
+        run        the server's start time, which no copy shares
 
-    It is at home at the same server if it has an address by which it was known, or still runs as
-    it did when it was known. So a new address is learned while nobody restarts the server.
+    A database is at its recorded location if the server matches and either the address is known or
+    the start time is unchanged. A new address is therefore learned as long as the server is not
+    restarted.
     """
 
     server: str
@@ -272,23 +277,23 @@ class Home(msgspec.Struct, frozen=True, array_like=True):
     addresses: tuple[str, ...]
 
     def has(self, found: "Home") -> bool:
-        """Whether a database that was found somewhere is at this home."""
+        """Return whether a detected location matches this recorded location."""
         is_known = self.run == found.run or set(found.addresses) <= set(self.addresses)
         return self.server == found.server and is_known
 
 
 _HOME: Final = Note(MOVE, "home", packed(Home))
-"""A local record that stays behind when the data is moved."""
+"""A local record that is not copied when the data is moved."""
 
 
 def is_at_home(store: NoteStore, postgres: Postgres) -> bool:
-    """Whether the database runs where it did; also if it has never noted where that is."""
+    """Return whether the database is at its recorded location, or none is recorded."""
     known = _HOME.read(store)
     return known is None or known.has(_find_home(postgres))
 
 
 def remember(store: NoteStore, postgres: Postgres) -> None:
-    """Note that the place where the database runs now is its home."""
+    """Record the current location of the database."""
     known, now = _HOME.read(store), _find_home(postgres)
     if known is not None and known.server == now.server:
         others = (one for one in known.addresses if one not in now.addresses)
@@ -298,7 +303,7 @@ def remember(store: NoteStore, postgres: Postgres) -> None:
 
 
 def _find_home(postgres: Postgres) -> Home:
-    ((may_ask,),) = postgres.rows(_MAY)  # some who rent out databases forbid it
+    ((may_ask,),) = postgres.rows(_MAY)  # some hosting providers forbid this function
     ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()
     is_here = any(not host or host.startswith("/") or is_local(host) for host in hosts.split(","))

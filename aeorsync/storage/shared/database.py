@@ -1,10 +1,12 @@
-"""Connects to PostgreSQL, makes and upgrades its tables, and waits a moment while it restarts.
+"""Connects to PostgreSQL, creates and upgrades the tables, and retries during restarts.
 
-Reads and local records share a few connections. Commits have one of their own, which must reach
-the server itself, not a pooler: what a session began must end with it.
+Reads and local records share a small connection pool. Commits use a dedicated connection. That
+connection must reach the server directly, not through a pooler, because anything a session started
+must end with the session.
 
-Ids are 32 bytes, and times are those of the database. A release only adds tables and columns; what
-is unused goes one release later, so that an old and a new one can run side by side.
+Ids are 32 bytes, and timestamps come from the database clock. A release only adds tables and
+columns. Unused ones are dropped one release later, so that an old and a new release can run side
+by side.
 """
 
 import threading
@@ -26,9 +28,9 @@ Db: TypeAlias = Connection[tuple[Any, ...]]
 Values: TypeAlias = Sequence[object] | Mapping[str, object]
 
 POOL: Final = 8
-"""Connections for everything but commits."""
+"""Number of pooled connections, used for everything except commits."""
 PATIENCE_S: Final = 20.0
-"""How long a request waits for a database that does not answer."""
+"""How long a request waits for an unresponsive database."""
 IN_DOUBT: Final = "the database went away while this was written: look whether it is there"
 _PAUSE_S: Final = 0.1
 _AWAY: Final = (
@@ -36,7 +38,7 @@ _AWAY: Final = (
     psycopg.InterfaceError,
     errors.IdleInTransactionSessionTimeout,
 )
-"""Errors of a connection that broke, and of a server that is starting or stopping."""
+"""Errors from a broken connection or from a server that is starting or stopping."""
 _LINE: Final[dict[str, Any]] = {
     "connect_timeout": 5,
     "keepalives_idle": 10,
@@ -46,23 +48,25 @@ _LINE: Final[dict[str, Any]] = {
     "target_session_attrs": "read-write",
     "client_encoding": "UTF8",
 }
-"""How connections notice that their server is gone, or is only a standby. In another encoding, as
-that of a database in SQL_ASCII, text would come as bytes."""
+"""Connection options that detect a dead server or a standby.
+
+The encoding is fixed because with others, such as SQL_ASCII, text would be returned as bytes."""
 _SESSION: Final = (
     "SET default_transaction_isolation = 'read committed';"
     " SELECT set_config('synchronous_commit', 'on', false)"
     " WHERE current_setting('synchronous_commit') NOT IN ('on', 'remote_apply')"
 )
-"""What our promises need, whatever the defaults of the database are: what is answered is on disk,
-and on a synchronous standby if there is one."""
+"""Session settings that the durability guarantees need, regardless of database defaults.
+
+An acknowledged write is on disk, and on the synchronous standby if there is one."""
 _STUCK_MS: Final = 30_000
-"""After so long without a word, the server ends a transaction, and lets others commit."""
+"""Idle time after which the server aborts a transaction, so that other processes can commit."""
 
 log = get_logger(__name__)
 
 
 VERSION: Final = 2
-"""Number of `_STEPS` that made the tables."""
+"""Schema version: the number of `_STEPS` applied."""
 _STEPS: Final = (
     """
 -- One row, locked by the process that commits.
@@ -159,21 +163,21 @@ CREATE TABLE marks (
 
 
 class Postgres:
-    """The connections to one database. Safe from any thread, but for `writer` and `end`."""
+    """The connections to one database. Thread-safe, except for `writer` and `end`."""
 
     def __init__(self, conninfo: str, wall: WallClock, require_new: Callable[[], None]) -> None:
-        """Connect, and bring the tables up to date; this waits for a server that is away.
+        """Connect and upgrade the tables, waiting for the server if it is unavailable.
 
-        The schema is the first in the ``search_path`` of ``conninfo``; for ``require_new`` see
-        `prepare`. Raises `UnavailableError` if the server does not answer or let us in, and
-        `CorruptError` if the tables belong to a newer version.
+        The schema is the first one in the ``search_path`` of ``conninfo``. For ``require_new``,
+        see `prepare`. Raises `UnavailableError` if the server does not respond or rejects the
+        login, and `CorruptError` if the tables belong to a newer version.
         """
         self._conninfo = conninfo
         self._wall = wall
         self._writer: Db | None = None
-        # How often the writer has connected. Each time, the server may have lost commits.
+        # Number of times the writer has connected. Each time, the server may have lost commits.
         self.connected = 0
-        self._pause = threading.Event()  # never set: waiting for it is a pause
+        self._pause = threading.Event()  # never set; used only to sleep
         self._places = threading.BoundedSemaphore(POOL)
         self._idle: list[Db] = []
         self._is_closed = False
@@ -194,10 +198,10 @@ class Postgres:
             self.patiently(begin)
 
     def rows(self, query: str, values: Values = ()) -> list[tuple[Any, ...]]:
-        """Return all rows of a query, which is asked again if the database was away.
+        """Return all rows of a query, retrying while the database is unavailable.
 
-        Raises `UnavailableError` if the database does not answer in time, and `CorruptError` if it
-        is damaged.
+        Raises `UnavailableError` if the database does not respond in time, and `CorruptError` if
+        the database is damaged.
         """
 
         def ask() -> list[tuple[Any, ...]]:
@@ -207,9 +211,10 @@ class Postgres:
         return self.patiently(ask)
 
     def write(self, work: Callable[[Db], object]) -> None:
-        """Run ``work`` in a transaction, again if the database was away.
+        """Run ``work`` in a transaction, retrying while the database is unavailable.
 
-        Raises `UnavailableError` if it does not answer in time; that says if it may be done.
+        Raises `UnavailableError` on timeout. The message says whether the transaction may have
+        been committed.
         """
         committing: list[Db] = []
 
@@ -226,7 +231,7 @@ class Postgres:
             raise
 
     def address(self) -> tuple[str, str]:
-        """Return the hosts and the ports by which the server is reached, as the settings say."""
+        """Return the configured hosts and ports of the server."""
 
         def ask() -> tuple[str, str]:
             with self._connection() as db:
@@ -236,9 +241,9 @@ class Postgres:
         return self.patiently(ask)
 
     def writer(self) -> Db:
-        """Return the writer's connection, without a transaction; for one thread at a time.
+        """Return the writer's connection, with no open transaction. Not thread-safe.
 
-        Raises `psycopg.Error` if the server does not answer.
+        Raises `psycopg.Error` if the server does not respond.
         """
         self.end()
         if self._writer is None or self._writer.closed:
@@ -248,7 +253,7 @@ class Postgres:
         return self._writer
 
     def end(self) -> None:
-        """Undo what the writer's transaction did, if it has not been committed."""
+        """Roll back the writer's transaction if it is still open."""
         writer = self._writer
         if writer is not None and writer.info.transaction_status != TransactionStatus.IDLE:
             try:
@@ -257,9 +262,9 @@ class Postgres:
                 self._drop_writer()
 
     def patiently(self, work: Callable[[], T]) -> T:
-        """Run ``work`` again while the database does not answer, for `PATIENCE_S` at most.
+        """Run ``work``, retrying for up to `PATIENCE_S` while the database is unavailable.
 
-        Raises `UnavailableError` if it still does not.
+        Raises `UnavailableError` on timeout.
         """
         until = self._wall.monotonic() + PATIENCE_S
         while True:
@@ -272,14 +277,14 @@ class Postgres:
                 self._pause.wait(_PAUSE_S)
 
     def close(self) -> None:
-        """Close all connections; those that are lent now are closed when they come back."""
+        """Close all connections. Borrowed connections are closed when they are returned."""
         self._is_closed = True
         self._drop_writer()
         self._drop_idle()
 
     @contextmanager
     def _connection(self) -> Iterator[Db]:
-        """Lend a connection."""
+        """Borrow a connection from the pool."""
         with self._places:
             try:
                 db = self._idle.pop()
@@ -292,7 +297,7 @@ class Postgres:
                     self._idle.append(db)
                 else:
                     db.close()
-                    self._drop_idle()  # most likely the server ended them all
+                    self._drop_idle()  # the server has probably closed all of them
                 if self._is_closed:
                     self._drop_idle()
 
@@ -309,17 +314,18 @@ class Postgres:
 
 
 def among(names: Sequence[bytes]) -> tuple[str, Values]:
-    """Return the end of a condition, and its values: a column of ids is one of these.
+    """Return an SQL fragment and its parameters that match a column against ids.
 
-    The server plans a query with a list each time, which takes longer than to find one row.
+    A single id uses plain equality. The server plans a query with an array on every execution,
+    which takes longer than finding one row.
     """
     return (" = %b", names) if len(names) == 1 else (" = ANY(%b::bytea[])", (names,))
 
 
 def connect(conninfo: str, **options: Any) -> Db:  # noqa: ANN401 - psycopg's
-    """Connect to the server that takes writes, and have it keep what it confirms.
+    """Connect to the primary server and enable durable commits.
 
-    Raises `psycopg.Error` if it does not answer, or does not let us in.
+    Raises `psycopg.Error` if the server does not respond or rejects the login.
     """
     db = psycopg.connect(conninfo, autocommit=True, **_LINE, **options)
     try:
@@ -331,8 +337,8 @@ def connect(conninfo: str, **options: Any) -> Db:  # noqa: ANN401 - psycopg's
 
 
 def problem(error: psycopg.Error) -> AeorError:
-    """Turn an error of the database into ours; clients may read the message."""
-    # What the server says has parts. Of what libpq says, often only the last line is of use.
+    """Convert a database error into an `AeorError` whose message is safe for clients."""
+    # Server errors have structured fields. In libpq errors, often only the last line is useful.
     told = filter(None, (error.diag.message_primary, error.diag.message_hint))
     lines = list(told) or str(error).strip().splitlines()
     text = redact("; ".join(map(str.strip, lines))) or type(error).__name__
@@ -352,14 +358,14 @@ def problem(error: psycopg.Error) -> AeorError:
 
 
 def prepare(db: Connection[tuple[Any, ...]], require_new: Callable[[], None]) -> None:
-    """Bring the tables to `VERSION`, making them in an empty schema.
+    """Upgrade the tables to `VERSION`, creating them if the schema is empty.
 
-    ``require_new`` raises if no store may be made. The schema then stays empty, so that a dump can
-    still be put back into it. Raises `CorruptError` if they were made by a version that this one
-    cannot work beside.
+    ``require_new`` raises if a new store must not be created. The schema then stays empty, so a
+    dump can still be restored into it. Raises `CorruptError` if the tables were created by an
+    incompatible version.
     """
     with db.transaction():
-        # Several processes may start at once; the first makes the tables.
+        # Several processes may start concurrently. The first one creates the tables.
         db.execute(
             "SELECT pg_advisory_xact_lock(hashtextextended('aeorsync ' || current_schema, 0))"
         )

@@ -1,4 +1,4 @@
-"""Opens a shared store by the settings of a node."""
+"""Opens a shared store from a node's settings."""
 
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
     from obstore.store import ClientConfig, S3Credential
 
 _ROOTS: Final = Path("~/.postgresql/root.crt")
-"""Where libpq looks for authorities if nothing else is said."""
+"""The default file in which libpq looks for CA certificates."""
 _KNOWS_SYSTEM: Final = 16_00_00
-"""First version of libpq that can use those of the system."""
+"""The first libpq version that can use the system's CA certificates."""
 _FRESH: Final = timedelta(minutes=1)
-"""How long the keys in a file are used before it is read again."""
+"""How long credentials from a file are cached before the file is read again."""
 _SILENCE: Final = timedelta(seconds=SILENCE_S)
 _LONGEST: Final = timedelta(hours=1)
 
@@ -40,10 +40,11 @@ class _Keys(msgspec.Struct, frozen=True):
 
 
 def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
-    """Open a store, making it where there is none.
+    """Open a store, creating it if it does not exist.
 
-    No other process may use ``folder``; None if this one needs none. Raises `UnavailableError` if
-    the database or the bucket does not answer (later they may), else `StartupError`.
+    ``folder`` is locked against other processes. Pass None if this process needs no folder. Raises
+    `UnavailableError` if the database or the bucket does not respond, which may be temporary.
+    Raises `StartupError` for other failures.
     """
     try:
         lock = None if folder is None else FolderLock(folder)
@@ -54,7 +55,7 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
         conninfo, closed = _encrypted(place.postgres), lock.release if lock else _nothing
         store = SharedStore(conninfo, packs, head, SystemClock(), closed)
         if folder is None and is_used(store):
-            # Its data is moved; in another folder, all chunks would look damaged.
+            # The data is being moved. With the wrong bucket folder, all chunks would look damaged.
             try:
                 store.require_own_bucket()
             except AeorError:
@@ -63,19 +64,19 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
     except psycopg.ProgrammingError as error:
         raise StartupError(f"--postgres: {str(error).strip()}", CONFIG) from error
     except UnavailableError:
-        raise  # so a service manager starts this process again
+        raise  # so that a service manager restarts this process
     except AeorError as error:
         raise StartupError(error.message, DATA_UNUSABLE) from error
     return store
 
 
 def _nothing() -> None:
-    """Release no lock."""
+    """Do nothing, because there is no lock to release."""
 
 
 def _encrypted(conninfo: str) -> str:
-    """Return a connection string that has the server prove its name, unless it is this machine."""
-    # Variables like PGHOST and PGSERVICE count, too.
+    """Return a connection string that verifies the server's name, unless it is local."""
+    # Environment variables such as PGHOST and PGSERVICE also apply.
     usual = {one.keyword.decode(): (one.val or b"").decode() for one in Conninfo.get_defaults()}
     given = usual | {"sslmode": ""} | conninfo_to_dict(conninfo)
     hosts = f"{given['host'] or ''},{given['hostaddr'] or ''}".split(",")
@@ -85,14 +86,14 @@ def _encrypted(conninfo: str) -> str:
     own = {"sslmode": given["sslmode"] or "verify-full"}
     has_roots = bool(given.get("sslrootcert")) or _ROOTS.expanduser().exists()
     if own["sslmode"] == "verify-full" and not has_roots and version() >= _KNOWS_SYSTEM:
-        own["sslrootcert"] = "system"  # without it, libpq takes nothing but the file
+        own["sslrootcert"] = "system"  # otherwise libpq uses only the file
     return make_conninfo(conninfo, **own)
 
 
 def connect(place: SharedPlace) -> S3Store:
-    """Return the bucket; nothing is asked yet.
+    """Return a client for the bucket, without sending any request.
 
-    Raises `StartupError` if the file with its keys cannot be read.
+    Raises `StartupError` if the credentials file cannot be read.
     """
     keys: dict[str, Any] = {}
     if place.keys is not None:
@@ -122,16 +123,16 @@ def connect(place: SharedPlace) -> S3Store:
 
 
 def _without_proxy(endpoint: str) -> "ClientConfig":
-    """Have no proxy of the environment called for this machine, which it could not reach."""
+    """Return options that bypass environment proxies, which cannot reach a local host."""
     host = urlsplit(endpoint).hostname or ""
     if not is_local(host):
         return {}
-    # A proxy of its own makes the client forget the others, and the host is excluded from it.
+    # An explicit proxy overrides those of the environment, and the host is excluded from it.
     return {"proxy_url": endpoint, "proxy_excludes": host}
 
 
 def _provide(path: Path) -> "S3Credential":
-    """Return the keys in a file, which may be replaced while the node runs."""
+    """Return the credentials from a file, which may be replaced while the node runs."""
     keys = _read(path)
     return {
         "access_key_id": keys.access_key_id,

@@ -1,4 +1,4 @@
-"""Stores packs as objects in a bucket: many chunks each, written once and never changed.
+"""Stores packs as immutable objects in a bucket. Each pack holds many chunks.
 
     pack     = magic (16 bytes) record* index end
     record   = as in the pack files of a data folder (`storage.store.packs`)
@@ -6,10 +6,11 @@
                offset of the stored bytes (u32)
     end      = number of records (u32), first 16 bytes of the BLAKE3 hash of the index
 
-Integers are big-endian. The number of a pack is random, and its name is ``packs/`` and that number
-in 16 hex digits. So the index in the database can be made again from the ends of all packs.
+Integers are big-endian. Each pack has a random number, and its object name is ``packs/`` followed
+by that number in 16 hex digits. The index in the database can be rebuilt from the indexes at the
+ends of the packs.
 
-`storage.shared.claim` knows whose packs they are.
+`storage.shared.claim` determines who owns the packs.
 """
 
 import re
@@ -44,13 +45,13 @@ _GUESS: Final = 64 << 10
 
 BLOCK: Final = 4 << 20
 AHEAD: Final = 3
-"""Blocks that are fetched at a time for one reader."""
+"""Number of blocks fetched concurrently for one reader."""
 _KEPT: Final = 12
-"""Blocks in memory at most, for all readers."""
+"""Maximum number of blocks in memory, across all readers."""
 _FOLLOWED: Final = 1000
 
 Fetch = Callable[[int, int, int], bytes]
-"""Returns a range of a pack, by its number, offset and size; shorter at the end of the pack."""
+"""Returns a byte range, given pack number, offset and size. Truncated at the end of the pack."""
 
 
 _FRESH_S: Final = 600.0
@@ -58,11 +59,11 @@ _MOST_SEEN: Final = 100_000
 _AT_ONCE: Final = 8
 _PATIENCE_S: Final = 2.0
 _REST_S: Final = 10.0
-"""How long a bucket that does not answer is not asked again."""
+"""How long to wait before querying an unresponsive bucket again."""
 
 
 class ObjectPacks:
-    """The packs in one bucket. Safe from any thread."""
+    """The packs in one bucket. Thread-safe."""
 
     def __init__(
         self,
@@ -70,11 +71,11 @@ class ObjectPacks:
         announce: Callable[[int], None],
         confirm: Callable[[], None] = lambda: None,
     ) -> None:
-        """Begin.
+        """Initialize the pack store.
 
-        ``announce`` is called with the number of a pack before it is sent. What was not announced
-        here may be somebody else's, and is never removed. ``confirm`` is called once a pack was
-        sent; fails if the bucket is not that of the node.
+        ``announce`` is called with a pack's number before the upload. A pack that was not
+        announced may have another owner and is never deleted. ``confirm`` is called after the
+        upload, and raises if the bucket does not belong to this node.
         """
         self._bucket = bucket
         self._announce = announce
@@ -82,10 +83,10 @@ class ObjectPacks:
         self._ahead = ReadAhead(self._fetch)
 
     def put(self, chunks: Sequence[StoredChunk]) -> tuple[dict[bytes, Location], int]:
-        """Store a new pack; durable on return.
+        """Store a new pack durably.
 
-        Returns where each chunk is, and the size of the pack in bytes. Raises `UnavailableError`
-        if the bucket refused, does not answer, or is another one.
+        Returns the location of each chunk and the size of the pack in bytes. Raises
+        `UnavailableError` if the bucket rejects the pack, does not respond or is the wrong bucket.
         """
         number = randomness.nonzero(63)
         self._announce(number)
@@ -103,7 +104,7 @@ class ObjectPacks:
         return places, len(body)
 
     def has(self, number: int) -> bool:
-        """Whether a pack is there."""
+        """Return whether a pack exists."""
         try:
             return bool(self._fetch(number, 0, 1))
         except FileNotFoundError:
@@ -112,10 +113,10 @@ class ObjectPacks:
     def read(
         self, places: Mapping[bytes, Location]
     ) -> tuple[dict[bytes, StoredChunk], set[bytes]]:
-        """Return the chunks at some places, unchecked, and the ids of those that are gone.
+        """Return the unverified chunks at the given locations, and the ids of missing ones.
 
-        Raises `UnavailableError` if the bucket does not answer; this says nothing about the
-        chunks.
+        Raises `UnavailableError` if the bucket does not respond, which does not imply that any
+        chunk is lost.
         """
         read: dict[bytes, StoredChunk] = {}
         gone: set[bytes] = set()
@@ -138,13 +139,13 @@ class ObjectPacks:
         return read, gone
 
     def forget(self) -> None:
-        """Forget what was read ahead, since it may be wrong."""
+        """Clear the read-ahead cache, which may hold wrong data."""
         self._ahead.clear()
 
     def index(self, number: int, size: int) -> dict[bytes, Location]:
-        """Return where the chunks of a pack are, as the pack itself says.
+        """Return the chunk locations from a pack's own index.
 
-        Raises `CorruptError` if it is damaged.
+        Raises `CorruptError` if the index is damaged.
         """
         end = self._fetch(number, max(0, size - _GUESS), min(size, _GUESS))
         if len(end) < _END.size:
@@ -168,7 +169,7 @@ class ObjectPacks:
         return sizes_in(self._bucket)
 
     def remove(self, numbers: Sequence[int]) -> None:
-        """Remove packs; those that are gone already are no error."""
+        """Delete packs, ignoring those that no longer exist."""
         self._bucket.remove([_name(number) for number in numbers])
 
     def _fetch(self, number: int, at: int, size: int) -> bytes:
@@ -201,10 +202,13 @@ class _Block:
         )
 
     def get(self) -> bytes:
-        """Wait for it, or fetch it here if no thread has begun: all could be waiting like this."""
+        """Wait for the block, or fetch it here if no worker has started.
+
+        Otherwise all workers could deadlock waiting for blocks.
+        """
         if self._coming.cancel():
             coming: Future[bytes] = Future()
-            coming.set_running_or_notify_cancel()  # whoever comes now waits for this fetch
+            coming.set_running_or_notify_cancel()  # later callers wait for this fetch
             self._coming = coming
             try:
                 coming.set_result(self._fetch())
@@ -215,10 +219,11 @@ class _Block:
 
 
 class ReadAhead:
-    """Blocks of packs that are being read. Safe from any thread.
+    """A read-ahead cache for blocks of packs. Thread-safe.
 
-    A request to a bucket takes many milliseconds, whatever its size. So whoever reads on where the
-    last read of the same pack ended gets a large block, while the next ones are under way.
+    A request to a bucket takes many milliseconds regardless of its size. A read that continues
+    where the previous read of the same pack ended therefore fetches a large block and prefetches
+    the following blocks.
     """
 
     def __init__(self, fetch: Fetch) -> None:
@@ -228,7 +233,7 @@ class ReadAhead:
         self._blocks: OrderedDict[tuple[int, int], _Block] = OrderedDict()
 
     def read(self, pack: int, at: int, size: int) -> bytes:
-        """Return a range of a pack; it raises what ``fetch`` raises."""
+        """Return a byte range of a pack. Errors from ``fetch`` propagate."""
         if not self._goes_on(pack, at, size):
             return self._fetch(pack, at, size)
         first, last = at // BLOCK, (at + size - 1) // BLOCK
@@ -236,7 +241,7 @@ class ReadAhead:
         for number in range(last + 1, last + AHEAD):
             self._block(pack, number, is_needed=False)
         start = at - first * BLOCK
-        # Only the bytes that were asked for are copied: a block is read many times.
+        # Copy only the requested bytes, because each block is read many times.
         return b"".join(
             memoryview(part.get())[max(0, start - skipped) : max(0, start + size - skipped)]
             for part, skipped in zip(parts, count(0, BLOCK), strict=False)
@@ -248,7 +253,7 @@ class ReadAhead:
             self._blocks.clear()
 
     def _goes_on(self, pack: int, at: int, size: int) -> bool:
-        """Whether a read begins with the record after the last one that another read returned."""
+        """Return whether a read starts at the record that follows an earlier read."""
         with self._lock:
             goes_on = self._ends.pop((pack, at - RECORD_HEAD), 0) is None
             self._ends[pack, at + size] = None
@@ -259,7 +264,7 @@ class ReadAhead:
     def _block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
         with self._lock:
             found = self._blocks.get((pack, number))
-            # One behind the end of its pack fails, and nobody needs it.
+            # Prefetching past the end of a pack fails, but no reader needs that block.
             if found is None or (is_needed and found.has_failed):
                 found = _Block(partial(self._fetch, pack, number * BLOCK, BLOCK))
                 self._blocks[pack, number] = found
@@ -270,10 +275,10 @@ class ReadAhead:
 
 
 class Sights:
-    """When each pack was last seen. Safe from any thread.
+    """Checks that packs exist and caches when each was last seen. Thread-safe.
 
-    Whoever sends a file again relies on what the index says of its chunks. If their pack has gone
-    from the bucket, what he was told is stored could not be read.
+    A client that uploads a file again skips the chunks that the index lists. If their pack had
+    disappeared from the bucket, the upload would be acknowledged but unreadable.
     """
 
     def __init__(self, packs: ObjectPacks, wall: WallClock) -> None:
@@ -283,9 +288,9 @@ class Sights:
         self._rests_until = 0.0
 
     def missing(self, numbers: Collection[int]) -> set[int]:
-        """Return those packs of which the bucket says that they are not there.
+        """Return the packs that the bucket reports as missing.
 
-        If it does not answer, nobody knows, and they count as there.
+        If the bucket does not respond, the packs are assumed to exist.
         """
         now = self._wall.monotonic()
         since = now - _FRESH_S
@@ -305,7 +310,7 @@ class Sights:
         return gone
 
     def _ask(self, number: int) -> Future[bool | None]:
-        """Ask whether a pack is there; None if nobody knows."""
+        """Check in the background whether a pack exists. The result is None if unknown."""
 
         def ask() -> bool | None:
             try:

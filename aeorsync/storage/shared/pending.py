@@ -1,11 +1,11 @@
-"""Holds the chunks that were put into a shared store and are not in its index yet.
+"""Buffers chunks that were written to a shared store but are not indexed yet.
 
-    put      keeps chunks in memory; whoever fills a pack uploads it
-    sync     uploads the rest, unless it is little; then the store indexes all and calls `record`
-    choose   for a commit, which uploads nothing, since all other processes wait for it
+    put      buffers chunks in memory; the caller that fills a pack uploads it
+    sync     uploads the rest unless it is small; the store then indexes all and calls `record`
+    choose   selects chunks for a commit without uploading, since a commit blocks other processes
 
-If the bucket refuses a pack, the database takes its chunks. What a process had not indexed is lost
-with it. Whoever sent it was not told that it is durable.
+If the bucket rejects a pack, its chunks are stored in the database. Chunks that are not indexed
+are lost when the process dies. They were never acknowledged as durable.
 """
 
 import threading
@@ -23,31 +23,32 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.packs import Location
 
 PACK: Final = 16 << 20
-"""Bytes from which on chunks are uploaded as a pack, before any commit."""
+"""Buffer size in bytes at which chunks are uploaded as a pack, ahead of any commit."""
 SMALL: Final = 1 << 20
-"""Bytes that go into the database with their commit, since a pack of their own would take longer
-and cost more; see `storage.shared.chunks`."""
+"""Maximum bytes stored in the database with a commit. See `storage.shared.chunks`.
+
+A separate pack for so little data would be slower and more expensive."""
 SPARE: Final = 1 << 30
-"""Bytes that the database takes from a process while the bucket refuses them."""
+"""Maximum bytes that one process stores in the database while the bucket rejects uploads."""
 _MOST: Final = 4 * PACK
-"""Bytes in memory from which on no others are taken."""
+"""Buffer size in bytes above which new chunks are rejected."""
 _AT_ONCE: Final = 8
-"""Packs that are uploaded at a time; each is in memory until then."""
+"""Maximum number of concurrent pack uploads. Each pack stays in memory during its upload."""
 _REST_S: Final = 10.0
-"""How long nothing is sent to a bucket that has refused something."""
+"""How long uploads are paused after the bucket rejects one."""
 log = get_logger(__name__)
 
 
 class Synced(msgspec.Struct, frozen=True):
-    """What is to be written into the index."""
+    """A batch of chunks to add to the index."""
 
     small: dict[bytes, StoredChunk]  # chunks whose bytes go into the database
-    placed: dict[bytes, Location]  # places of chunks in packs
+    placed: dict[bytes, Location]  # locations of chunks in packs
     packs: dict[int, int]  # sizes of new packs, by number
 
 
 class Pending:
-    """The pending chunks. Safe from any thread."""
+    """The buffer of chunks that are not indexed yet. Thread-safe."""
 
     def __init__(self, packs: ObjectPacks, wall: WallClock) -> None:
         self._packs = packs
@@ -55,21 +56,21 @@ class Pending:
         self._changed = threading.Condition()
         self._held: dict[bytes, StoredChunk] = {}
         self._size = 0
-        # Uploads under way, by a number for each.
+        # Uploads in progress, by sequence number.
         self._moving: dict[int, dict[bytes, StoredChunk]] = {}
         self._begun = 0
         self._placed: dict[bytes, Location] = {}
         self._made: dict[int, int] = {}
-        # When the bucket is tried again, and how much the database took in its place.
+        # When to retry the bucket, and how many bytes were stored in the database instead.
         self._rests_until = 0.0
         self._spared = 0
 
     def put(self, chunks: Sequence[StoredChunk], *, uploads: bool = True) -> bool:
-        """Add chunks.
+        """Add chunks to the buffer.
 
-        A full pack is uploaded only with ``uploads``. Returns whether the bucket refuses it: then
-        the caller has the chunks indexed. Raises `UnavailableError` if too many are pending by
-        then.
+        A full pack is uploaded only if ``uploads`` is set. Returns True if the bucket rejected the
+        pack, in which case the caller must index the chunks. Raises `UnavailableError` if too many
+        chunks are pending.
         """
         owned = [StoredChunk(c.id, c.codec, c.size, bytes(c.data)) for c in chunks]
         if uploads and len(self._moving) >= _AT_ONCE:
@@ -88,7 +89,7 @@ class Pending:
         return not self._upload(number)
 
     def get(self, name: bytes) -> StoredChunk | Location | None:
-        """Return a pending chunk, or where it is in a pack."""
+        """Return a pending chunk, or its location if it is already in a pack."""
         with self._changed:
             for group in (self._held, *self._moving.values()):
                 if name in group:
@@ -96,10 +97,10 @@ class Pending:
             return self._placed.get(name)
 
     def sync(self) -> Synced:
-        """Make all chunks durable that were put by now, except for those for the database.
+        """Upload all chunks buffered so far, except those destined for the database.
 
-        Raises `UnavailableError` if the bucket refuses, and the database took enough; all stay
-        pending.
+        Raises `UnavailableError` if the bucket rejects them and the database fallback has reached
+        its limit. All chunks then stay pending.
         """
         with self._changed:
             others = set(self._moving)
@@ -118,7 +119,7 @@ class Pending:
         return synced
 
     def choose(self, names: Collection[bytes]) -> Synced:
-        """Return these chunks, wherever they are by now, and all others if they are little."""
+        """Select the named chunks, uploaded or not, and the rest of the buffer if small."""
         with self._changed:
             small = dict(self._held) if self._size <= SMALL else {}
             for group in (self._held, *self._moving.values()):
@@ -126,14 +127,14 @@ class Pending:
             return Synced(small, dict(self._placed), dict(self._made))
 
     def record(self, synced: Synced) -> None:
-        """Forget what is in the index now."""
+        """Drop the chunks that are now indexed."""
         self.drop([*synced.small, *synced.placed])
         with self._changed:
             for number in synced.packs:
                 self._made.pop(number, None)
 
     def drop(self, names: Collection[bytes]) -> None:
-        """Forget chunks."""
+        """Drop chunks from the buffer."""
         with self._changed:
             for name in names:
                 self._placed.pop(name, None)

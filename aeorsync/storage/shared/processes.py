@@ -1,13 +1,13 @@
-"""Lets the processes of one node know of each other: who has committed, and what each still reads.
+"""Coordinates a node's processes: commit notifications, leadership and heads in use.
 
-One process is the caretaker (`api.state.caretaker`). It has a lease, by the clock of the database,
-and keeps it by asking for it again. Each process also holds a lock under its own id, which the
-database frees as soon as its connection is gone (`News`). So nobody waits for
-the end of a lease whose holder is dead.
+One process is the leader (`api.state.caretaker`). The leader holds and renews a lease that is
+timed by the database clock. Each process also holds an advisory lock on its own id, which the
+database releases as soon as the connection closes (`News`). No process therefore has to wait for a
+dead leader's lease to expire.
 
-Each process states the oldest head that it reads. Its later views show heads that are at least as
-new as the one it knew then, so what it stated stays true until it states more. A process that was
-silent for `GONE_S` counts as gone.
+Each process reports the oldest head that it reads. Its later views use heads at least as new as
+the one it knew then, so the report stays valid until the next one. A process that sends no
+heartbeat for `GONE_S` is considered dead.
 """
 
 import os
@@ -24,7 +24,7 @@ BEAT_S: Final = 5.0
 GONE_S: Final = 60
 LEASE_S: Final = 30
 CALM_S: Final = 10
-"""How long after a start, or a failover, the database has not yet heard of all who live."""
+"""Grace period after a database start or failover, in which live processes reconnect."""
 _LIVE: Final = f"seen > now() - interval '{GONE_S} s'"
 OTHERS: Final = f"SELECT url FROM processes WHERE id <> %s AND {_LIVE}"  # noqa: S608 - our own words
 """The URLs of the other processes."""
@@ -42,7 +42,7 @@ class Processes:
         self.own = randomness.nonzero(62)
 
     def beat(self, db: Db, oldest: int, url: str = "") -> None:
-        """State which heads this process still reads, and forget processes that are gone."""
+        """Send a heartbeat with the oldest head in use, and remove dead processes."""
         db.execute(
             "INSERT INTO processes (id, url, oldest, seen) VALUES (%s, %s, %s, now())"
             " ON CONFLICT (id) DO UPDATE"
@@ -52,9 +52,9 @@ class Processes:
         db.execute(f"DELETE FROM processes WHERE NOT {_LIVE}")  # noqa: S608 - our own words
 
     def remove_nodes(self, db: Db, oldest: int | None) -> Cursor[tuple[Any, ...]]:
-        """Remove the tree nodes that no process needs any more; the cursor has their names.
+        """Delete tree nodes that no process needs. The returned cursor yields their names.
 
-        ``oldest`` is the ``seq`` of the oldest head that this process reads; None if it reads
+        ``oldest`` is the ``seq`` of the oldest head that this process reads, or None if it reads
         none.
         """
         return db.execute(
@@ -65,10 +65,10 @@ class Processes:
         )
 
     def care(self, db: Db, *, is_calm: bool) -> str | None:
-        """Take or keep the lease of the caretaker, if no other process has it.
+        """Acquire or renew the leader lease, unless another process holds it.
 
-        ``is_calm`` says whether a process that holds no lock is dead, and need not be waited for.
-        Returns the URL of the caretaker; None if it is this process.
+        If ``is_calm`` is set, a lease holder without an advisory lock is considered dead and is
+        replaced immediately. Returns the leader's URL, or None if this process is the leader.
         """
         db.execute(
             "INSERT INTO leases (job, holder, until)"
@@ -86,45 +86,45 @@ class Processes:
         return None if holder == self.own else str(url)
 
     def leave(self, db: Db) -> None:
-        """Take this process off the list."""
+        """Unregister this process and release its lease."""
         db.execute("DELETE FROM leases WHERE holder = %s", (self.own,))
         db.execute("DELETE FROM processes WHERE id = %s", (self.own,))
 
 
 def announce(db: Db, process: int) -> None:
-    """Tell the other processes of a commit of this one, once its transaction is done."""
+    """Notify the other processes of a commit when the transaction completes."""
     db.execute("SELECT pg_notify(%s, %s)", (_CHANNEL, str(process)))
 
 
 class News:
-    """A connection on which the database tells of commits. For one event loop.
+    """A connection that listens for commit notifications. Use from one event loop only.
 
-    It is only a hint: a server may drop it, and some databases have none. So whoever relies on it
-    looks by himself now and then.
+    Notifications are only hints: a server may drop them, and some databases do not support them.
+    Callers must also poll periodically.
 
-    It also shows the other processes that this one lives; see `Processes.care`.
+    The connection also shows other processes that this process is alive. See `Processes.care`.
     """
 
     def __init__(self, conninfo: str, process: int) -> None:
-        """Connect. Raises `psycopg.Error` if the server does not answer."""
-        self.is_open = True  # whether the connection still stood when it was last used
+        """Connect. Raises `psycopg.Error` if the server does not respond."""
+        self.is_open = True  # whether the connection was open when it was last used
         self._own = str(process).encode()
         self._connection: Db = connect(conninfo)
         try:
             self._connection.execute("SELECT pg_advisory_lock_shared(%s)", (process,))
             self._connection.execute(f"LISTEN {_CHANNEL}")
-            # A copy, since libpq closes its own as soon as the connection is lost.
+            # Duplicate the descriptor, because libpq closes its own when the connection is lost.
             self._file = os.dup(self._connection.fileno())
         except BaseException:
             self._connection.close()
             raise
 
     def fileno(self) -> int:
-        """Return the descriptor that is readable when there is news."""
+        """Return the descriptor that becomes readable when a notification arrives."""
         return self._file
 
     def take(self) -> bool:
-        """Take what has arrived; return whether it is news, or the connection is lost."""
+        """Consume notifications. Return True on another's commit or a lost connection."""
         is_news = False
         try:
             self._connection.pgconn.consume_input()

@@ -1,7 +1,7 @@
-"""Reads and writes the rows of a shared store that are no chunks.
+"""Reads and writes all rows of a shared store other than chunks.
 
-`Store` and `storage.store.movable.Movable` document the methods. The functions write the rows of a
-commit, in a transaction of the caller.
+`Store` and `storage.store.movable.Movable` document the methods. The module-level functions write
+the rows of a commit within the caller's transaction.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -38,7 +38,7 @@ _NOTE: Final = (
     " ON CONFLICT (space, name) DO UPDATE SET value = excluded.value"
 )
 _AHEAD: Final = 512
-"""Tree nodes from which on those are dropped that nobody came for."""
+"""Number of unread prefetched tree nodes above which the prefetch cache is cleared."""
 
 
 _REPLACED: Final = ("heads", "epochs", "feed", "conflicts", "notes", "answers")
@@ -49,7 +49,7 @@ NEWEST: Final = (
     " EXISTS (SELECT 1 FROM heads WHERE number = %s AND epoch = %s)"
     " FROM heads ORDER BY number DESC LIMIT 1"
 )
-"""The head of the node, and whether the one with this number and epoch is still there."""
+"""Selects the newest head, and whether the head with a given number and epoch still exists."""
 _decode: Final = msgspec.msgpack.Decoder(Head).decode
 
 
@@ -85,7 +85,7 @@ class Records:
 
     _postgres: Postgres
     _ahead: dict[bytes, bytes]
-    """Tree nodes that somebody is about to read."""
+    """Prefetched tree nodes that are about to be read."""
 
     def head(self) -> Head:
         """See the contract."""
@@ -140,7 +140,7 @@ class Records:
 
         def work(db: Db) -> None:
             db.execute("DELETE FROM feed WHERE seq <= %s", (upto,))
-            # The newest head is the state of the node, and the root at ``upto`` a place to go on.
+            # Keep the newest head (the node's state) and the root at ``upto`` (a resume point).
             db.execute(
                 "DELETE FROM heads WHERE seq < %s AND number < (SELECT max(number) FROM heads)",
                 (upto,),
@@ -184,7 +184,7 @@ class Records:
             self._postgres.write(lambda db: write_note(db, space, name, value))
 
     def known_packs(self) -> list[int]:
-        """Return the oldest and the newest of the packs that the bucket has to have, if any."""
+        """Return the oldest and newest packs that must exist in the bucket, if any."""
         query = "SELECT number FROM packs WHERE dead IS NULL ORDER BY made"
         rows = self._postgres.rows(f"({query} LIMIT 1) UNION ({query} DESC LIMIT 1)")
         return [number for (number,) in rows]
@@ -233,13 +233,13 @@ class Moving:
         raise NotImplementedError
 
     def forget_head(self) -> None:
-        """Take whatever the database has for the newest head."""
+        """Forget the cached head, so that the database's newest head is adopted."""
         raise NotImplementedError
 
     def places(self, after: Place, limit: int) -> list[Place]:
         """See the contract."""
         if after == BEFORE_ALL:
-            self._packs.forget()  # who begins to look at everything wants to see what is there now
+            self._packs.forget()  # a full scan must see the current contents
         query = (
             "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (%s, %s, %s)"
             " ORDER BY pack, at, id LIMIT %s"
@@ -266,7 +266,7 @@ class Moving:
 
     def take_over(self, metadata: Metadata) -> None:
         """See `Movable`."""
-        # Done twice it has the same result, so a lost connection leaves no doubt.
+        # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace(db, metadata))
         self.forget_head()
         self.learn()
@@ -298,14 +298,14 @@ def _replace(db: Db, metadata: Metadata) -> None:
         conflicts = dict.fromkeys(metadata.conflicts, True)
         head = metadata.head
         write_commit(db, Commit(head, head, conflicts=conflicts, answers=metadata.answers))
-        # Nobody goes on under its incarnation, which other processes began elsewhere.
+        # No process may continue this incarnation, which other processes started elsewhere.
         publish(db, Published(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16))
 
 
 class Published(NamedTuple):
-    """A head as the database has it."""
+    """A head as stored in the database."""
 
-    number: int  # its place among all heads
+    number: int  # position in the sequence of heads
     begun: int  # number of the head that began its incarnation
     epoch: int  # see `Store.epochs`
     head: Head
@@ -317,13 +317,13 @@ def read_published(row: Sequence[Any]) -> Published:
 
 
 def newest(db: Db) -> Published | None:
-    """Return the head of the node; None in a new store."""
+    """Return the node's newest head, or None in a new store."""
     row = db.execute(NEWEST, (0, 0), binary=True).fetchone()
     return None if row is None else read_published(row)
 
 
 def is_committed(db: Db, token: bytes) -> bool:
-    """Whether a commit with this token was made."""
+    """Return whether the commit with this token succeeded."""
     return db.execute("SELECT 1 FROM heads WHERE token = %s", (token,)).fetchone() is not None
 
 
@@ -345,13 +345,13 @@ def publish(db: Db, head: Published, token: bytes) -> None:
 
 
 def announce_pack(db: Db, number: int) -> None:
-    """Record that a pack is about to be sent; it is garbage until `write_packs` is told of it."""
+    """Record a pack before its upload. It counts as garbage until `write_packs`."""
     query = "INSERT INTO packs (number, size, dead) VALUES (%s, 0, now()) ON CONFLICT DO NOTHING"
     db.execute(query, (number,))
 
 
 def write_packs(db: Db, sizes: Mapping[int, int]) -> None:
-    """Record the sizes of new packs, by number; their chunks come in the same transaction."""
+    """Record the sizes of new packs. Index their chunks in the same transaction."""
     if sizes:
         db.execute(_PACKS, (list(sizes), list(sizes.values())))
 
@@ -362,7 +362,7 @@ def write_chunks(db: Db, synced: Synced, now_ms: int) -> None:
     rows = [(name, 0, 0, len(c.data), c.size, c.codec) for name, c in synced.small.items()]
     rows += [(name, *msgspec.structs.astuple(at)) for name, at in synced.placed.items()]
     if rows:
-        rows.sort()  # or two processes could wait for each other
+        rows.sort()  # a consistent order prevents deadlocks between processes
         columns = [list(column) for column in zip(*rows, strict=True)]
         bodies = [chunk.data for chunk in synced.small.values()]
         db.execute(_CHUNKS, (now_ms, *columns, TOUCH_MS, list(synced.small), bodies))
@@ -399,7 +399,7 @@ def write_commit(db: Db, commit: Commit) -> None:
 
 
 def insert_nodes(db: Db, nodes: dict[bytes, bytes], seq: int) -> None:
-    """Add tree nodes born at ``seq``; existing ones keep their birth, and are needed again."""
+    """Insert tree nodes born at ``seq``. Existing nodes keep ``born`` and are revived."""
     names = sorted(nodes)
     db.execute(
         "INSERT INTO nodes (name, born, body) SELECT name, %b, body"
@@ -410,7 +410,7 @@ def insert_nodes(db: Db, nodes: dict[bytes, bytes], seq: int) -> None:
 
 
 def is_permitted(db: Db, permit: bytes) -> bool:
-    """Whether the local record `PERMIT` is this; nobody changes it before the transaction ends."""
+    """Return whether the `PERMIT` record equals ``permit``, and lock it until commit."""
     query = "SELECT value FROM notes WHERE space = %s AND name = %s FOR SHARE"
     return db.execute(query, PERMIT.key, binary=True).fetchone() == (permit,)
 
@@ -418,7 +418,7 @@ def is_permitted(db: Db, permit: bytes) -> bool:
 def remove_garbage(
     db: Db, nodes: Collection[bytes], chunks: Collection[bytes], before: int
 ) -> None:
-    """Remove tree nodes, and those chunks that nobody has touched since."""
+    """Delete tree nodes, and chunks that have not been touched since ``before``."""
     db.execute("DELETE FROM nodes WHERE name = ANY(%b::bytea[])", (list(nodes),))
     db.execute(
         "WITH gone AS (DELETE FROM chunks WHERE id = ANY(%b::bytea[]) AND touched < %b"

@@ -1,9 +1,9 @@
-"""The store of several processes that are one node: rows in PostgreSQL, bytes in S3.
+"""The store shared by the processes of one node: rows in PostgreSQL, bytes in S3.
 
-One process commits at a time. It locks the row of the table ``turn``, so whoever waits for it
-then sees its head. If the connection breaks while a commit is sent, nobody knows whether it was
-made. So each has a random token, and a new connection looks for that: first it takes the turn,
-which waits for the old transaction to end.
+One process commits at a time. That process locks the row in the table ``turn`` (the write lock),
+so the next lock holder sees its head. If the connection breaks during a commit, the outcome is
+unknown. Each commit therefore has a random token. After reconnecting, the process acquires the
+write lock, which waits for the old transaction to end, and then looks for the token.
 """
 
 import threading
@@ -78,10 +78,10 @@ class SharedStore(Moving, Chunks):
         wall: WallClock,
         closed: Callable[[], None] = lambda: None,
     ) -> None:
-        """Open the store, making it where there is none.
+        """Open the store, creating it if it does not exist.
 
-        ``first_head`` is for a new store; ``closed`` is called once it is closed. See `Postgres`
-        for errors.
+        ``first_head`` is used for a new store. ``closed`` is called after the store is closed. See
+        `Postgres` for errors.
         """
         self._wall = wall
         self._closed = closed
@@ -99,17 +99,17 @@ class SharedStore(Moving, Chunks):
         self._sights = Sights(self._packs, wall)
         self._pending = Pending(self._packs, wall)
         self._ahead = {}
-        # Whether the database has lost commits that this process knew, as after a failover to a
-        # standby that was behind. What it keeps in memory is wrong then: open another one.
+        # Whether the database lost commits that this process had seen, as after a failover to a
+        # lagging standby. The in-memory state is then invalid, and the store must be reopened.
         self.has_lost = False
         self._has_news, self._calm_at = False, 0.0
         self._learning = threading.Lock()
         self._newest = Published(-1, 0, 0, first_head)
         self._epochs: list[tuple[int, int]] = []
-        # The writer's connection, and the number of the head when it was made.
+        # The writer's connection count, and the head number when that connection was made.
         self._since = self._opened = 0
-        # When the others last heard of this process. They may have removed what views need that
-        # were open at this seq or before.
+        # The time of the last heartbeat, and the seq up to which other processes may have deleted
+        # data that open views need.
         self._heard_at, self._forgotten = wall.monotonic(), -1
         try:
             with self.turn():
@@ -121,14 +121,14 @@ class SharedStore(Moving, Chunks):
     def begin_run(self) -> None:
         """See the contract."""
         self._claim.begin(self._packs, self.known_packs())
-        # Nobody removes what the head needs before the others know that it is read.
+        # Hold the lock, so that the head's data is not deleted before the heartbeat protects it.
         with self.turn():
             self.beat()
 
     def require_own_bucket(self) -> None:
-        """Check that the bucket has the packs of this node; nothing is changed.
+        """Check that the bucket contains this node's packs, without changing anything.
 
-        Raises `CorruptError` if it has not: all chunks would look lost.
+        Raises `CorruptError` if it does not, because all chunks would appear lost.
         """
         self._claim.is_claimed(self._packs, self.known_packs())
 
@@ -153,14 +153,14 @@ class SharedStore(Moving, Chunks):
                 self._postgres.end()
 
     def _take_turn(self) -> Db:
-        """Begin a transaction that no other process's commit can pass, and learn the head."""
+        """Begin a transaction that holds the write lock, and read the newest head."""
         db = self._postgres.writer()
 
         def ask(query: str, values: Values) -> Sequence[tuple[Any, ...]]:
             return db.execute(query, values, binary=True).fetchall()
 
         def lock_and_ask(query: str, values: Values) -> Sequence[tuple[Any, ...]]:
-            # One round trip. After a pipeline, the server would wait for ever for this process.
+            # One round trip. After a pipeline, the server would wait for this process forever.
             rows = psycopg.ClientCursor(db)
             rows.execute(f"{_LOCK}; {query}", values)
             while rows.nextset():
@@ -169,8 +169,8 @@ class SharedStore(Moving, Chunks):
 
         found = self._find_newest(lock_and_ask)
         if self._postgres.connected != self._since:
-            # The server may have lost the last commits, as after a failover. What is given out
-            # from now on must not be taken for what was given out before.
+            # The server may have lost recent commits, as after a failover. A new epoch keeps
+            # values issued from now on distinct from those issued before.
             number = self._begin_epoch(db, found)
             self._since, self._opened = self._postgres.connected, number
             return self._take_turn()
@@ -198,7 +198,7 @@ class SharedStore(Moving, Chunks):
         return read_published(rows[0])
 
     def _adopt(self, found: Published, ask: Ask) -> None:
-        """Take a head for the newest, unless another thread has learned of a newer one."""
+        """Adopt a head as the newest, unless another thread has seen a newer one."""
         if found.number <= self._newest.number:
             return
         epochs = self._epochs
@@ -206,12 +206,12 @@ class SharedStore(Moving, Chunks):
             epochs = [(epoch, seq) for epoch, seq in reversed(ask(_EPOCHS, (MAX_EPOCHS,)))]
         with self._learning:
             if found.number > self._newest.number:
-                # In this order: nobody may take a new seq for one of an old epoch.
+                # The order matters: no reader may attribute a new seq to an old epoch.
                 self._epochs = epochs
                 self._newest = found
 
     def forget_head(self) -> None:
-        """Take whatever the database has for the newest head, since all was replaced."""
+        """Forget the cached head, because the database contents were replaced."""
         self._newest = self._newest._replace(number=-1, epoch=0)
 
     def learn(self) -> bool:
@@ -221,15 +221,15 @@ class SharedStore(Moving, Chunks):
         return self._newest.number != known
 
     def beat(self, url: str = "") -> str | None:
-        """Tell the other processes that this one lives; to be called every `BEAT_S` seconds.
+        """Send a heartbeat to the other processes. Call this every `BEAT_S` seconds.
 
-        ``url`` is where they reach it; empty while it cannot be the caretaker. Returns the URL of
-        the caretaker; None if that is this process.
+        ``url`` is the address of this process, or empty while it cannot be the leader. Returns the
+        leader's URL, or None if this process is the leader.
         """
         now = self._wall.monotonic()
         if now - self._heard_at > GONE_S - BEAT_S:
             self._forgotten = self.head().seq
-        # The head comes first: views that are opened meanwhile have this one, or a newer one.
+        # Read the head first, so that views opened meanwhile use this head or a newer one.
         seq, oldest = self.head().seq, self.pins.oldest()
         found: list[str | None] = [None]
 
@@ -239,8 +239,8 @@ class SharedStore(Moving, Chunks):
 
         self._postgres.write(work)
         self._heard_at = now
-        # An upload that broke off leaves packs in no index. They would be removed as garbage,
-        # while this process still tells who sends the file again that it has their chunks.
+        # An interrupted upload leaves unindexed packs. They would be deleted as garbage while this
+        # process still reports their chunks as stored to a client that retries the upload.
         if (synced := self._pending.choose(())).placed:
             self._index(synced)
         if url and found[0] is None and self._claim.is_due():
@@ -249,13 +249,13 @@ class SharedStore(Moving, Chunks):
 
     def _renew_claim(self) -> None:
         try:
-            self._claim.confirm()  # a mark in another bucket would make it ours
+            self._claim.confirm()  # marking the wrong bucket would claim it
             self._claim.mark()
         except AeorError as error:
             log.warning("the bucket was not marked", reason=error.message)
 
     def own_address(self) -> str | None:
-        """Return the address of this process as the database sees it; None on one machine."""
+        """Return this process's address as seen by the database, or None if local."""
         (row,) = self._postgres.rows("SELECT host(inet_client_addr())")
         return None if row[0] is None else str(row[0])
 
@@ -267,8 +267,8 @@ class SharedStore(Moving, Chunks):
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         """See the contract.
 
-        Raises `UnavailableError` if the database lost it with its last commits, or the others took
-        this process for dead, and removed what only it read.
+        Raises `UnavailableError` if the database lost the node with its last commits, or if other
+        processes considered this one dead and deleted data that only it was reading.
         """
         try:
             return super().node(name, following)
@@ -284,7 +284,7 @@ class SharedStore(Moving, Chunks):
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
         """See the contract.
 
-        Raises `UnavailableError` if the database lost some with its last commits.
+        Raises `UnavailableError` if the database lost some of the chunks with its last commits.
         """
         found = super().chunks(ids)
         if len(found) < len(ids):
@@ -292,12 +292,12 @@ class SharedStore(Moving, Chunks):
         return found
 
     def news(self) -> News:
-        """Return what tells at once when another process has committed."""
+        """Return a listener that is notified when another process commits."""
         try:
             news = News(self._conninfo, self._processes.own)
         except psycopg.Error as error:
             raise problem(error) from error
-        # If this process lost its connection before, so did the others, as in a failover.
+        # If this process lost its previous connection, so did the others, as in a failover.
         self._calm_at = self._wall.monotonic() + CALM_S if self._has_news else 0.0
         self._has_news = True
         return news
@@ -342,11 +342,11 @@ class SharedStore(Moving, Chunks):
         db, self._held = self._held or self._take_turn(), None
         is_again = self._since != since
         if is_again and is_committed(db, token):
-            return self._newest, ()  # the connection broke before we heard of it
+            return self._newest, ()  # committed, but the acknowledgment was lost
         if self._newest.head != commit.before:
             raise StaleError("the head moved since this commit was prepared")
-        # The server may have lost this very commit, and others that went on from it. So nobody
-        # goes on with the incarnation that it began.
+        # The server may have lost this commit and later ones based on it. No process may therefore
+        # continue the incarnation that this commit started.
         is_new = commit.after.incarnation != commit.before.incarnation and not is_again
         number = self._newest.number + 1
         begun = number if is_new else self._newest.begun
@@ -392,7 +392,7 @@ class SharedStore(Moving, Chunks):
 
 
 class SharedPins(Pins):
-    """The open views of this process, and the nodes that wait for those of all."""
+    """This process's open views, and the tree nodes retained for any process's views."""
 
     def __init__(self, waiting: Callable[[], list[bytes]]) -> None:
         super().__init__()
