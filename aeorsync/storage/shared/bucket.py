@@ -82,7 +82,7 @@ class Bucket:
         self._places = threading.BoundedSemaphore(_MOST)
 
     @contextmanager
-    def _asking(self) -> Iterator[None]:
+    def _request_slot(self) -> Iterator[None]:
         with waiting():
             if not self._places.acquire(timeout=_PATIENCE_S):
                 away = UnavailableError(
@@ -105,7 +105,7 @@ class Bucket:
         Raises `FullError` if the bucket is full, and `UnavailableError` if the bucket rejects the
         request or does not respond.
         """
-        with self._asking():
+        with self._request_slot():
             if isinstance(self._objects, S3Store):
                 self._send(self._objects, name, body)
             else:
@@ -130,15 +130,15 @@ class Bucket:
         Raises `FileNotFoundError` if the bucket itself reports that the object is missing. Raises
         `UnavailableError` if the bucket does not respond or an intermediary responds instead.
         """
-        with self._asking():
+        with self._request_slot():
             return bytes(obstore.get_range(self._objects, name, start=at, end=at + size))
 
     def list(self, folder: str) -> "Iterator[ObjectMeta]":
         """Yield the metadata of each object in a folder."""
-        with self._asking():
+        with self._request_slot():
             pages = iter(obstore.list(self._objects, prefix=folder))
         while True:
-            with self._asking():
+            with self._request_slot():
                 page = next(pages, None)
             if page is None:
                 return
@@ -146,7 +146,7 @@ class Bucket:
 
     def remove(self, names: Sequence[str]) -> None:
         """Delete objects, ignoring those that no longer exist."""
-        with suppress(FileNotFoundError), self._asking():
+        with suppress(FileNotFoundError), self._request_slot():
             obstore.delete(self._objects, list(names))
 
 
