@@ -86,18 +86,18 @@ class Chunks(Records):
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
         """See the contract."""
-        if self._is_drafting:
+        if self._holds_write_lock:
             self._needed.update(chunk.id for chunk in chunks)  # the commit skips stored chunks
         elif not are_missing:
             fresh = self.touch([chunk.id for chunk in chunks])
             chunks = [chunk for chunk in chunks if chunk.id in fresh]
         # Small writes never wait for the bucket, even if other writers have nearly filled a pack.
         is_large = sum(len(chunk.data) for chunk in chunks) > _LITTLE
-        if chunks and self._pending.put(chunks, uploads=is_large and not self._is_drafting):
+        if chunks and self._pending.put(chunks, uploads=is_large and not self._holds_write_lock):
             self.flush()
 
     @property
-    def _is_drafting(self) -> bool:
+    def _holds_write_lock(self) -> bool:
         return self._drafter == threading.get_ident()
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
@@ -107,13 +107,13 @@ class Chunks(Records):
             return unknown
         condition, values = among(list(unknown))
         rows = self._postgres.rows(f"SELECT id, pack FROM chunks WHERE id{condition}", values)  # noqa: S608
-        packs = set() if self._is_drafting else {pack for _, pack in rows if pack}
+        packs = set() if self._holds_write_lock else {pack for _, pack in rows if pack}
         gone = self._sights.missing(packs)
         return unknown.difference(name for name, pack in rows if pack not in gone)
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
-        if self._is_drafting:
+        if self._holds_write_lock:
             self._needed.update(ids)
         unknown = {name for name in ids if self._pending.get(name) is None}
         if not unknown:
@@ -123,7 +123,7 @@ class Chunks(Records):
         query = f"SELECT id, touched, pack FROM chunks WHERE id{condition}"  # noqa: S608
         rows = self._postgres.rows(query, values)
         held = {name: pack for name, _, pack in rows}
-        if not self._is_drafting:
+        if not self._holds_write_lock:
             held = self._without_lost(held)
         stale = [name for name, touched, _ in rows if touched < now_ms - TOUCH_MS]
         if stale:
@@ -272,7 +272,7 @@ class Chunks(Records):
 
     def flush(self) -> None:
         """See the contract."""
-        is_drafting = self._is_drafting
+        is_drafting = self._holds_write_lock
         self._index(self._pending.choose(self._needed) if is_drafting else self._pending.sync())
 
     def _index(self, synced: Synced) -> None:

@@ -318,7 +318,7 @@ class SharedStore(Moving, Chunks):
 
     def commit(self, commit: Commit) -> Collection[bytes]:
         """See the contract."""
-        if self._held is None or not self._is_drafting:
+        if self._held is None or not self._holds_write_lock:
             self.flush()
             with self.turn():
                 return self.commit(commit)
@@ -364,7 +364,7 @@ class SharedStore(Moving, Chunks):
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
         """See the contract."""
-        if self._held is None or not self._is_drafting:
+        if self._held is None or not self._holds_write_lock:
             with self.turn():
                 return self.sweep(nodes, chunks, before, permit)
         db, self._held = self._held, None
