@@ -141,7 +141,7 @@ class Chunks(Records):
             return held
         lost = [name for name, pack in held.items() if pack in gone]
         _, places = self._locate(lost)
-        self._lose({name: at for name, at in places.items() if at.pack in gone})
+        self._record_lost({name: at for name, at in places.items() if at.pack in gone})
         return {name: pack for name, pack in held.items() if pack not in gone}
 
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
@@ -176,7 +176,7 @@ class Chunks(Records):
         """See the contract."""
         read, gone = self._read(ids)
         if gone:
-            self._lose(gone)
+            self._record_lost(gone)
         return [read[name] for name in ids if name in read]
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
@@ -194,7 +194,7 @@ class Chunks(Records):
         read, _ = self._packs.read(places)
         sound.update(name for name, chunk in read.items() if is_sound(chunk))
         damaged = {name: at for name, at in places.items() if name not in sound}
-        self._lose(damaged, [name for name in ids if name not in places and name not in sound])
+        self._record_lost(damaged, [name for name in ids if name not in places and name not in sound])
 
     @property
     def held_back(self) -> str | None:
@@ -205,7 +205,7 @@ class Chunks(Records):
         """See the contract."""
         return self._claim.objection()
 
-    def _lose(self, places: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
+    def _record_lost(self, places: dict[bytes, Location], others: Collection[bytes] = ()) -> None:
         """Remove lost chunks from the index and record their former locations.
 
         ``places`` holds the locations that the bucket reports as missing. ``others`` lists chunks
