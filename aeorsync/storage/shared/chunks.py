@@ -302,7 +302,7 @@ class Chunks(Records):
         notes = _UNREAD.all(self)
         noted = self.missing({name for name in ids if name.hex() in notes})
         places = {name: notes[name.hex()] for name in noted}
-        return self._hold_again(places)
+        return self._reindex_intact(places)
 
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
         """See the contract."""
@@ -312,9 +312,9 @@ class Chunks(Records):
             with suppress(AeorError):
                 found = self._packs.index(number, size)
                 places.update((name, found[name]) for name in wanted & found.keys())
-        return self._hold_again(places)
+        return self._reindex_intact(places)
 
-    def _hold_again(self, places: dict[bytes, Location]) -> set[bytes]:
+    def _reindex_intact(self, places: dict[bytes, Location]) -> set[bytes]:
         """Add chunks back to the index if they are intact at the given locations."""
         self._packs.forget()
         read, _ = self._packs.read(places)
