@@ -382,7 +382,7 @@ class Packing:
 
     def estimate(self, garbage: float) -> Compacted:
         """Return what `run` would do."""
-        due = self._due().values()
+        due = self._expired_packs().values()
         rows = self._postgres.rows(_USE, (garbage,))
         moved = sum(used for _, _, used in rows)
         later = 0 if self._days else sum(size for _, size, _ in rows) - moved
@@ -462,7 +462,7 @@ class Packing:
 
         self._postgres.write(work)
 
-    def _due(self) -> dict[int, int]:
+    def _expired_packs(self) -> dict[int, int]:
         """Return the sizes of the packs that are no longer needed, by pack number."""
         found = dict(self._postgres.rows(_DUE, (self._days,)))
         # Checked after the query: a reader may have just failed to read a pack's last chunks.
@@ -476,7 +476,7 @@ class Packing:
         """
         query = f"UPDATE packs SET dead = now() WHERE dead IS NULL AND {_UNUSED}"  # noqa: S608
         self._postgres.write(lambda db: db.execute(query))
-        due = self._due()
+        due = self._expired_packs()
         if not due or not is_garbage(self._look()):
             return done
         self._packs.remove(list(due))
