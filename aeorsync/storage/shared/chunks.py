@@ -398,7 +398,7 @@ class Packing:
             for number, _, used in self._postgres.rows(_USE, (garbage,)):
                 if not goes_on():
                     return done
-                damaged = (*done.damaged, *self._empty(number))
+                damaged = (*done.damaged, *self._evacuate_pack(number))
                 done = replace(
                     done,
                     packs=done.packs + 1,
@@ -430,7 +430,7 @@ class Packing:
         if group:
             yield group
 
-    def _empty(self, number: int) -> list[bytes]:
+    def _evacuate_pack(self, number: int) -> list[bytes]:
         """Move all chunks out of a pack and return the ids of the damaged chunks."""
         query = "SELECT id, pack, at, stored, size, codec FROM chunks WHERE pack = %s ORDER BY at"
         places = {row[0]: Location(*row[1:]) for row in self._postgres.rows(query, (number,))}
