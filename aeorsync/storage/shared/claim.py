@@ -100,9 +100,9 @@ class Claim:
             names = self._names()
         except UnavailableError:
             return StorageOwnership.UNKNOWN
-        return self._whose(names)
+        return self._ownership(names)
 
-    def _whose(self, names: Collection[str]) -> StorageOwnership:
+    def _ownership(self, names: Collection[str]) -> StorageOwnership:
         marks = self._marks(names)
         return determine_ownership(
             marks, self._known(marks), is_named=bool(marks) or str(self._node) in names
@@ -114,7 +114,7 @@ class Claim:
             names = self._names()
         except UnavailableError as error:
             return error.message
-        place = self._whose(names)
+        place = self._ownership(names)
         if is_garbage(place):
             self.held_back = None
             return None
