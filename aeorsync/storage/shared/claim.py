@@ -171,7 +171,7 @@ class Claim:
         """Write a new mark unless this database is a copy. Return the ownership."""
         marks = self._marks(self._names())
         known = self._known(marks)
-        is_copy = not self._is_at_home() or self._was_replaced(marks)
+        is_copy = not self._is_at_recorded_location() or self._was_replaced(marks)
         if marks - known and self._own is None and is_copy:
             return StorageOwnership.COPIED
         fresh, before = f"{self._node}-{randomness.nonzero(63):016x}", self._own
@@ -238,13 +238,13 @@ class Claim:
         return {name for name in names if name.startswith(f"{self._node}-")}
 
     def _known(self, marks: Collection[str]) -> set[str]:
-        return self._written(marks) if marks and self._is_at_home() else set()
+        return self._written(marks) if marks and self._is_at_recorded_location() else set()
 
     def _written(self, marks: Collection[str]) -> set[str]:
         query = "SELECT name FROM marks WHERE name = ANY(%s)"
         return {name for (name,) in self._postgres.rows(query, (list(marks),))}
 
-    def _is_at_home(self) -> bool:
+    def _is_at_recorded_location(self) -> bool:
         """Return whether the database has not moved, or moved while this process used it."""
         return self._own is not None or is_at_home(self._store, self._postgres)
 
