@@ -234,7 +234,7 @@ class ReadAhead:
 
     def read(self, pack: int, at: int, size: int) -> bytes:
         """Return a byte range of a pack. Errors from ``fetch`` propagate."""
-        if not self._goes_on(pack, at, size):
+        if not self._is_sequential(pack, at, size):
             return self._fetch(pack, at, size)
         first, last = at // BLOCK, (at + size - 1) // BLOCK
         parts = [self._block(pack, number) for number in range(first, last + 1)]
@@ -252,7 +252,7 @@ class ReadAhead:
         with self._lock:
             self._blocks.clear()
 
-    def _goes_on(self, pack: int, at: int, size: int) -> bool:
+    def _is_sequential(self, pack: int, at: int, size: int) -> bool:
         """Return whether a read starts at the record that follows an earlier read."""
         with self._lock:
             goes_on = self._ends.pop((pack, at - RECORD_HEAD), 0) is None

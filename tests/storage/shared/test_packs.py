@@ -127,6 +127,6 @@ def test_two_who_read_the_same_while_all_threads_are_busy_both_get_it() -> None:
             return bytes(size)
 
         ahead = ReadAhead(fetch)
-        ahead._goes_on = lambda *_: True  # type: ignore[method-assign]  # both go on there
+        ahead._is_sequential = lambda *_: True  # type: ignore[method-assign]  # both go on there
         assert ahead.read(1, at, 10) == bytes(10)
         assert others[0].result() == bytes(10)
