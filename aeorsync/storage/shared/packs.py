@@ -299,7 +299,7 @@ class Sights:
         for at in range(0, len(doubtful), _AT_ONCE):
             if now < self._rests_until:
                 break
-            asked = {number: self._ask(number) for number in doubtful[at : at + _AT_ONCE]}
+            asked = {number: self._check_exists(number) for number in doubtful[at : at + _AT_ONCE]}
             with waiting():
                 wait(asked.values(), _PATIENCE_S)
             told = {number: one.result() for number, one in asked.items() if one.done()}
@@ -309,7 +309,7 @@ class Sights:
                 self._rests_until = self._wall.monotonic() + _REST_S
         return gone
 
-    def _ask(self, number: int) -> Future[bool | None]:
+    def _check_exists(self, number: int) -> Future[bool | None]:
         """Check in the background whether a pack exists. The result is None if unknown."""
 
         def ask() -> bool | None:
