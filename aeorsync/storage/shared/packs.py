@@ -304,7 +304,7 @@ class Sights:
                 wait(asked.values(), _PATIENCE_S)
             told = {number: one.result() for number, one in asked.items() if one.done()}
             gone.update(number for number, is_there in told.items() if is_there is False)
-            self._see([number for number, is_there in told.items() if is_there], now)
+            self._record_seen([number for number, is_there in told.items() if is_there], now)
             if len(told) < len(asked) or None in told.values():
                 self._rests_until = self._wall.monotonic() + _REST_S
         return gone
@@ -320,7 +320,7 @@ class Sights:
 
         return threads.worker_pool().submit(ask)
 
-    def _see(self, numbers: Collection[int], now: float) -> None:
+    def _record_seen(self, numbers: Collection[int], now: float) -> None:
         if len(self._seen) > _MOST_SEEN:
             self._seen = {}
         self._seen.update(dict.fromkeys(numbers, now))
