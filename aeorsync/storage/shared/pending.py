@@ -85,7 +85,7 @@ class Pending:
                     self._size += len(chunk.data)
             if not uploads or self._size < PACK:
                 return False
-            number = self._take()
+            number = self._start_upload_batch()
         return not self._upload(number)
 
     def get(self, name: bytes) -> StoredChunk | Location | None:
@@ -105,7 +105,7 @@ class Pending:
         with self._changed:
             others = set(self._moving)
             names = {name for group in (self._held, *self._moving.values()) for name in group}
-            number = 0 if self._size <= SMALL else self._take()
+            number = 0 if self._size <= SMALL else self._start_upload_batch()
         if number:
             self._upload(number)
         with waiting(), self._changed:
@@ -142,7 +142,7 @@ class Pending:
                 if held is not None:
                     self._size -= len(held.data)
 
-    def _take(self) -> int:
+    def _start_upload_batch(self) -> int:
         self._begun += 1
         self._moving[self._begun] = self._held
         self._held, self._size = {}, 0
