@@ -146,13 +146,13 @@ class SharedStore(Moving, Chunks):
         with self._turn:
             self._drafter, self._needed = threading.get_ident(), set()
             try:
-                self._held = self._postgres.patiently(self._take_turn)
+                self._held = self._postgres.patiently(self._acquire_write_lock)
                 yield
             finally:
                 self._drafter, self._held = 0, None
                 self._postgres.end()
 
-    def _take_turn(self) -> Db:
+    def _acquire_write_lock(self) -> Db:
         """Begin a transaction that holds the write lock, and read the newest head."""
         db = self._postgres.writer()
 
@@ -173,7 +173,7 @@ class SharedStore(Moving, Chunks):
             # values issued from now on distinct from those issued before.
             number = self._begin_epoch(db, found)
             self._since, self._opened = self._postgres.connected, number
-            return self._take_turn()
+            return self._acquire_write_lock()
         self._adopt(found, ask)
         return db
 
@@ -339,7 +339,7 @@ class SharedStore(Moving, Chunks):
     def _commit(
         self, commit: Commit, synced: Synced, token: bytes, since: int
     ) -> tuple[Published, Collection[bytes]]:
-        db, self._held = self._held or self._take_turn(), None
+        db, self._held = self._held or self._acquire_write_lock(), None
         is_again = self._since != since
         if is_again and is_committed(db, token):
             return self._newest, ()  # committed, but the acknowledgment was lost
