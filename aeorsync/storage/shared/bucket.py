@@ -95,7 +95,7 @@ class Bucket:
             except (BaseError, OSError) as error:
                 if isinstance(error, FileNotFoundError) and _MISSING.search(_told(error)):
                     raise
-                raise refused(error) from error
+                raise translate_bucket_error(error) from error
             finally:
                 self._places.release()
 
@@ -150,7 +150,7 @@ class Bucket:
             obstore.delete(self._objects, list(names))
 
 
-def refused(error: Exception) -> UnavailableError:
+def translate_bucket_error(error: Exception) -> UnavailableError:
     """Convert a bucket error into an `UnavailableError` that suggests a remedy."""
     told = _told(error)
     if _OTHER_REGION in told:
