@@ -93,7 +93,7 @@ class Bucket:
             try:
                 yield
             except (BaseError, OSError) as error:
-                if isinstance(error, FileNotFoundError) and _MISSING.search(_told(error)):
+                if isinstance(error, FileNotFoundError) and _MISSING.search(_error_message(error)):
                     raise
                 raise translate_bucket_error(error) from error
             finally:
@@ -152,7 +152,7 @@ class Bucket:
 
 def translate_bucket_error(error: Exception) -> UnavailableError:
     """Convert a bucket error into an `UnavailableError` that suggests a remedy."""
-    told = _told(error)
+    told = _error_message(error)
     if _OTHER_REGION in told:
         return UnavailableError(f"the bucket refuses this: {_HINTS['PermanentRedirect']}")
     found = _ANSWER.search(told)
@@ -179,7 +179,7 @@ def translate_bucket_error(error: Exception) -> UnavailableError:
     return UnavailableError(f"the bucket does not answer: {text}; nothing was lost")
 
 
-def _told(error: Exception) -> str:
+def _error_message(error: Exception) -> str:
     """Return an error's message without the library's debug details."""
     return str(error).partition("\n\nDebug source:")[0].strip()
 
