@@ -115,7 +115,7 @@ class Bucket:
         """Upload an object, retrying if the server is temporarily busy."""
         for pause_s in (*_PAUSES_S, None):
             try:
-                send(obstore.sign(objects, "PUT", name, _VALID), body)
+                put_presigned(obstore.sign(objects, "PUT", name, _VALID), body)
             except (AnswerError, ConnectionError) as error:
                 is_busy = not isinstance(error, AnswerError) or error.status in _BUSY
                 if pause_s is None or not is_busy:
@@ -192,7 +192,7 @@ class AnswerError(OSError):
         self.status = status
 
 
-def send(url: str, body: bytes | bytearray) -> None:
+def put_presigned(url: str, body: bytes | bytearray) -> None:
     """Upload an object durably to a presigned URL.
 
     The S3 library's timeout covers a whole request. A timeout long enough to upload a pack over a
