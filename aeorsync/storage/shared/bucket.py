@@ -213,7 +213,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
             view = memoryview(body)
             for at in range(0, len(view), _SLICE):
                 connection.send(view[at : at + _SLICE])
-            _see_it_off(connection.sock)
+            _wait_until_sent(connection.sock)
         except (BrokenPipeError, ConnectionResetError):
             pass  # the server may send its rejection before the body is complete
         answer = connection.getresponse()
@@ -232,7 +232,7 @@ def is_local(host: str) -> bool:
     return host in _LOCAL or host.startswith("127.")
 
 
-def _see_it_off(line: socket) -> None:
+def _wait_until_sent(line: socket) -> None:
     """Wait until the server has acknowledged the send buffer, which may be large."""
     # A response ends the wait early, except over TLS, where other records may arrive first.
     heard = select.poll()  # select() does not support descriptors above 1023
