@@ -278,12 +278,12 @@ def _route(place: SplitResult) -> tuple[http.client.HTTPConnection, str, dict[st
 
 def _connection(host: str, port: int | None, *, is_secure: bool) -> http.client.HTTPConnection:
     if is_secure:
-        return http.client.HTTPSConnection(host, port, timeout=SILENCE_S, context=_trust())
+        return http.client.HTTPSConnection(host, port, timeout=SILENCE_S, context=_ssl_context())
     return http.client.HTTPConnection(host, port, timeout=SILENCE_S)
 
 
 @cache
-def _trust() -> ssl.SSLContext:
+def _ssl_context() -> ssl.SSLContext:
     context = ssl.create_default_context()
     # Some private CA certificates lack fields that newer Python versions require.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
