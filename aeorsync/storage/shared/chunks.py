@@ -294,7 +294,7 @@ class Chunks(Records):
         def unread() -> set[int]:
             return {place.pack for place in _UNREAD.all(self).values()}
 
-        packing = Packing(self._postgres, self._packs, self._claim.look, unread, backup_days)
+        packing = PackCompactor(self._postgres, self._packs, self._claim.look, unread, backup_days)
         return packing.estimate(garbage) if dry_run else packing.run(garbage, goes_on)
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
@@ -349,7 +349,7 @@ def _remove_damaged(db: Db, ids: Collection[bytes]) -> set[bytes]:
     return set(ids) - sound
 
 
-class Packing:
+class PackCompactor:
     """Compacts packs by moving chunks. Only one thread of one process may run it at a time.
 
     A chunk is copied before its index row is updated, so a crash leaves only a redundant copy. The
