@@ -246,7 +246,7 @@ class Claim:
 
     def _is_at_recorded_location(self) -> bool:
         """Return whether the database has not moved, or moved while this process used it."""
-        return self._own is not None or is_at_home(self._store, self._postgres)
+        return self._own is not None or is_at_recorded_location(self._store, self._postgres)
 
     def _was_replaced(self, marks: Collection[str]) -> bool:
         """Return whether this database's newest mark is missing from the bucket."""
@@ -286,7 +286,7 @@ _HOME: Final = Note(MOVE, "home", packed(Home))
 """A local record that is not copied when the data is moved."""
 
 
-def is_at_home(store: NoteStore, postgres: Postgres) -> bool:
+def is_at_recorded_location(store: NoteStore, postgres: Postgres) -> bool:
     """Return whether the database is at its recorded location, or none is recorded."""
     known = _HOME.read(store)
     return known is None or known.has(_find_home(postgres))
