@@ -179,7 +179,7 @@ class Claim:
         self._bucket.put(f"{_FOLDER}/{fresh}", b"")
         self._write("UPDATE marks SET is_there = true WHERE name = %s", fresh)
         self._own = fresh
-        remember(self._store, self._postgres)
+        record_location(self._store, self._postgres)
         query = f"SELECT name FROM marks WHERE made < now() - interval '{_LEFT_DAYS} days'"  # noqa: S608
         old = {name for (name,) in self._postgres.rows(query)}
         gone = (known & old) | ({before} if before else set())
@@ -292,7 +292,7 @@ def is_at_recorded_location(store: NoteStore, postgres: Postgres) -> bool:
     return known is None or known.has(_find_home(postgres))
 
 
-def remember(store: NoteStore, postgres: Postgres) -> None:
+def record_location(store: NoteStore, postgres: Postgres) -> None:
     """Record the current location of the database."""
     known, now = _HOME.read(store), _find_home(postgres)
     if known is not None and known.server == now.server:
