@@ -289,12 +289,12 @@ _HOME: Final = Note(MOVE, "home", packed(Home))
 def is_at_recorded_location(store: NoteStore, postgres: Postgres) -> bool:
     """Return whether the database is at its recorded location, or none is recorded."""
     known = _HOME.read(store)
-    return known is None or known.has(_find_home(postgres))
+    return known is None or known.has(_detect_location(postgres))
 
 
 def record_location(store: NoteStore, postgres: Postgres) -> None:
     """Record the current location of the database."""
-    known, now = _HOME.read(store), _find_home(postgres)
+    known, now = _HOME.read(store), _detect_location(postgres)
     if known is not None and known.server == now.server:
         others = (one for one in known.addresses if one not in now.addresses)
         now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MOST])
@@ -302,7 +302,7 @@ def record_location(store: NoteStore, postgres: Postgres) -> None:
         _HOME.write(store, now)
 
 
-def _find_home(postgres: Postgres) -> Home:
+def _detect_location(postgres: Postgres) -> Home:
     ((may_ask,),) = postgres.rows(_MAY)  # some hosting providers forbid this function
     ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()
