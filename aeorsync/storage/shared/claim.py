@@ -15,7 +15,7 @@ predate the copy. When the copy finds an unknown mark, it stops deleting from th
 A crash between steps leaves an extra mark or a row without a mark. Both are harmless.
 
 A copy can also be newer than the last mark, if the original database is stopped. A database that
-is not at its recorded location (`Home`) therefore recognizes no marks. The new location is
+is not at its recorded location (`DatabaseLocation`) therefore recognizes no marks. The new location is
 accepted when a process has used the database throughout the move, or when an operator deletes the
 marks.
 
@@ -257,7 +257,7 @@ class Claim:
         self._postgres.write(lambda db: db.execute(query, (name,)))
 
 
-class Home(msgspec.Struct, frozen=True, array_like=True):
+class DatabaseLocation(msgspec.Struct, frozen=True, array_like=True):
     """The location where a database runs. `addresses` lists the newest address first.
 
     A restored dump or a cloned disk has the same contents as the original database. Only the
@@ -276,13 +276,13 @@ class Home(msgspec.Struct, frozen=True, array_like=True):
     run: str
     addresses: tuple[str, ...]
 
-    def has(self, found: "Home") -> bool:
+    def has(self, found: "DatabaseLocation") -> bool:
         """Return whether a detected location matches this recorded location."""
         is_known = self.run == found.run or set(found.addresses) <= set(self.addresses)
         return self.server == found.server and is_known
 
 
-_HOME: Final = Note(MOVE, "home", packed(Home))
+_HOME: Final = Note(MOVE, "home", packed(DatabaseLocation))
 """A local record that is not copied when the data is moved."""
 
 
@@ -302,10 +302,10 @@ def record_location(store: NoteStore, postgres: Postgres) -> None:
         _HOME.write(store, now)
 
 
-def _detect_location(postgres: Postgres) -> Home:
+def _detect_location(postgres: Postgres) -> DatabaseLocation:
     ((may_ask,),) = postgres.rows(_MAY)  # some hosting providers forbid this function
     ((server, run),) = postgres.rows(_ASK.format(_INSTALLATION if may_ask else "NULL"))
     hosts, ports = postgres.address()
     is_here = any(not host or host.startswith("/") or is_local(host) for host in hosts.split(","))
     machine = socket.gethostname() if is_here else ""
-    return Home(server, run, (f"{machine} {hosts} {ports}",))
+    return DatabaseLocation(server, run, (f"{machine} {hosts} {ports}",))

@@ -17,7 +17,7 @@ from aeorsync.storage.identities import database_id
 from aeorsync.storage.maintenance.collector import Collector
 from aeorsync.storage.shared import claim, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
-from aeorsync.storage.shared.claim import Home
+from aeorsync.storage.shared.claim import DatabaseLocation
 from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
@@ -205,15 +205,15 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
 @pytest.mark.parametrize(
     ("found", "is_it"),
     [
-        (Home("server", "run", ("a",)), True),
-        (Home("server", "run", ("new",)), True),
-        (Home("server", "later", ("b",)), True),
-        (Home("server", "later", ("new",)), False),
-        (Home("other", "run", ("a",)), False),
+        (DatabaseLocation("server", "run", ("a",)), True),
+        (DatabaseLocation("server", "run", ("new",)), True),
+        (DatabaseLocation("server", "later", ("b",)), True),
+        (DatabaseLocation("server", "later", ("new",)), False),
+        (DatabaseLocation("other", "run", ("a",)), False),
     ],
 )
-def test_a_home_is_known_by_its_address_or_by_its_run(found: Home, *, is_it: bool) -> None:
-    assert Home("server", "run", ("a", "b")).has(found) is is_it
+def test_a_home_is_known_by_its_address_or_by_its_run(found: DatabaseLocation, *, is_it: bool) -> None:
+    assert DatabaseLocation("server", "run", ("a", "b")).has(found) is is_it
 
 
 def test_twins_know_of_each_other_and_remove_nothing_until_a_person_ends_the_doubt(
