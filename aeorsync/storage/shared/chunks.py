@@ -11,7 +11,7 @@ from aeorsync.errors import AeorError, FullError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import Claim
-from aeorsync.storage.shared.database import Db, Postgres, among
+from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, Sights
 from aeorsync.storage.shared.pending import PACK, Pending, Synced
 from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
@@ -105,7 +105,7 @@ class Chunks(Records):
         unknown = {name for name in ids if self._pending.get(name) is None}
         if not unknown:
             return unknown
-        condition, values = among(list(unknown))
+        condition, values = match_ids(list(unknown))
         rows = self._postgres.rows(f"SELECT id, pack FROM chunks WHERE id{condition}", values)  # noqa: S608
         packs = set() if self._holds_write_lock else {pack for _, pack in rows if pack}
         gone = self._sights.missing(packs)
@@ -119,7 +119,7 @@ class Chunks(Records):
         if not unknown:
             return unknown
         now_ms = self._wall.now_ms()
-        condition, values = among(list(unknown))
+        condition, values = match_ids(list(unknown))
         query = f"SELECT id, touched, pack FROM chunks WHERE id{condition}"  # noqa: S608
         rows = self._postgres.rows(query, values)
         held = {name: pack for name, _, pack in rows}
@@ -260,7 +260,7 @@ class Chunks(Records):
                     found[name] = chunk
                 case place:
                     places[name] = place
-        condition, values = among(rest)
+        condition, values = match_ids(rest)
         for name, pack, at, stored, size, codec, data in (
             self._postgres.rows(_PLACES + condition, values) if rest else ()
         ):

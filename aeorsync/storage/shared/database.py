@@ -313,7 +313,7 @@ class Postgres:
                 writer.close()
 
 
-def among(names: Sequence[bytes]) -> tuple[str, Values]:
+def match_ids(names: Sequence[bytes]) -> tuple[str, Values]:
     """Return an SQL fragment and its parameters that match a column against ids.
 
     A single id uses plain equality. The server plans a query with an array on every execution,

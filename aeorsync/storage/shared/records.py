@@ -13,7 +13,7 @@ import msgspec
 from aeorsync.core.hashing import node_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import randomness
-from aeorsync.storage.shared.database import Db, Postgres, among
+from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks
 from aeorsync.storage.shared.pending import Synced
 from aeorsync.storage.store.base import (
@@ -95,7 +95,7 @@ class Records:
         """See the contract."""
         body = self._ahead.pop(name, None)
         if body is None:
-            condition, values = among([name, *following])
+            condition, values = match_ids([name, *following])
             query = f"SELECT name, body FROM nodes WHERE name{condition}"  # noqa: S608
             found = dict(self._postgres.rows(query, values))
             body = found.pop(name, None)
@@ -160,7 +160,7 @@ class Records:
 
     def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         """See the contract."""
-        condition, values = among(list(names))
+        condition, values = match_ids(list(names))
         query = f"SELECT name, value FROM answers WHERE name{condition}"  # noqa: S608
         return dict(self._postgres.rows(query, values))
 
