@@ -194,7 +194,7 @@ class Postgres:
             begin()
         except psycopg.Error as error:
             if isinstance(error, _AWAY):
-                log.warning("this process waits for the database", reason=problem(error).message)
+                log.warning("this process waits for the database", reason=translate_database_error(error).message)
             self.patiently(begin)
 
     def rows(self, query: str, values: Values = ()) -> list[tuple[Any, ...]]:
@@ -273,7 +273,7 @@ class Postgres:
             except psycopg.Error as error:
                 is_away = isinstance(error, _AWAY) and not isinstance(error, errors.DiskFull)
                 if not is_away or self._wall.monotonic() > until:
-                    raise problem(error) from error
+                    raise translate_database_error(error) from error
                 self._pause.wait(_PAUSE_S)
 
     def close(self) -> None:
@@ -336,7 +336,7 @@ def connect(conninfo: str, **options: Any) -> Db:  # noqa: ANN401 - psycopg's
     return db
 
 
-def problem(error: psycopg.Error) -> AeorError:
+def translate_database_error(error: psycopg.Error) -> AeorError:
     """Convert a database error into an `AeorError` whose message is safe for clients."""
     # Server errors have structured fields. In libpq errors, often only the last line is useful.
     told = filter(None, (error.diag.message_primary, error.diag.message_hint))

@@ -23,7 +23,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
-from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, problem
+from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, translate_database_error
 from aeorsync.storage.shared.packs import ObjectPacks, Sights
 from aeorsync.storage.shared.pending import Pending, Synced
 from aeorsync.storage.shared.processes import (
@@ -296,7 +296,7 @@ class SharedStore(Moving, Chunks):
         try:
             news = News(self._conninfo, self._processes.own)
         except psycopg.Error as error:
-            raise problem(error) from error
+            raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
         self._calm_at = self._wall.monotonic() + CALM_S if self._has_news else 0.0
         self._has_news = True
@@ -374,7 +374,7 @@ class SharedStore(Moving, Chunks):
             remove_garbage(db, nodes, chunks, before)
             db.execute("COMMIT")
         except psycopg.Error as error:
-            raise problem(error) from error
+            raise translate_database_error(error) from error
         return True
 
     def keep_until(self, seq: int | None) -> None:
