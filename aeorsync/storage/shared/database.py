@@ -169,7 +169,7 @@ class Postgres:
         """Connect and upgrade the tables, waiting for the server if it is unavailable.
 
         The schema is the first one in the ``search_path`` of ``conninfo``. For ``require_new``,
-        see `prepare`. Raises `UnavailableError` if the server does not respond or rejects the
+        see `migrate_schema`. Raises `UnavailableError` if the server does not respond or rejects the
         login, and `CorruptError` if the tables belong to a newer version.
         """
         self._conninfo = conninfo
@@ -184,7 +184,7 @@ class Postgres:
 
         def begin() -> None:
             with connect(conninfo) as db:
-                prepare(db, require_new)
+                migrate_schema(db, require_new)
                 if db.execute("SHOW fsync").fetchone() == ("off",):
                     log.warning(
                         "a power cut may take what was answered: the database has fsync=off"
@@ -357,7 +357,7 @@ def translate_database_error(error: psycopg.Error) -> AeorError:
     return away
 
 
-def prepare(db: Connection[tuple[Any, ...]], require_new: Callable[[], None]) -> None:
+def migrate_schema(db: Connection[tuple[Any, ...]], require_new: Callable[[], None]) -> None:
     """Upgrade the tables to `VERSION`, creating them if the schema is empty.
 
     ``require_new`` raises if a new store must not be created. The schema then stays empty, so a
