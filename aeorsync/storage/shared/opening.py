@@ -52,7 +52,7 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
         raise StartupError(error.message, DATA_LOCKED) from error
     try:
         packs, head = connect(place), first_head(new_node_id())
-        conninfo, closed = _encrypted(place.postgres), lock.release if lock else _nothing
+        conninfo, closed = _with_tls_verification(place.postgres), lock.release if lock else _nothing
         store = SharedStore(conninfo, packs, head, SystemClock(), closed)
         if folder is None and is_used(store):
             # The data is being moved. With the wrong bucket folder, all chunks would look damaged.
@@ -74,7 +74,7 @@ def _nothing() -> None:
     """Do nothing, because there is no lock to release."""
 
 
-def _encrypted(conninfo: str) -> str:
+def _with_tls_verification(conninfo: str) -> str:
     """Return a connection string that verifies the server's name, unless it is local."""
     # Environment variables such as PGHOST and PGSERVICE also apply.
     usual = {one.keyword.decode(): (one.val or b"").decode() for one in Conninfo.get_defaults()}

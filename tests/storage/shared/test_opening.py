@@ -14,7 +14,7 @@ from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.storage.shared import database, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import translate_database_error
-from aeorsync.storage.shared.opening import _encrypted, open_store
+from aeorsync.storage.shared.opening import _with_tls_verification, open_store
 from tests.support.buckets import S3Server
 from tests.support.ports import NOBODY
 from tests.support.postgres import Server
@@ -48,11 +48,11 @@ def test_a_server_on_another_machine_has_to_prove_its_name_and_this_machine_need
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for conninfo in ("host=db.example", "postgresql://db.example/aeorsync", "service=files"):
-        assert PROVEN in _encrypted(conninfo)
+        assert PROVEN in _with_tls_verification(conninfo)
     for conninfo in ("dbname=aeorsync", "host=localhost", "host=/run/postgresql"):
-        assert _encrypted(conninfo) == conninfo
+        assert _with_tls_verification(conninfo) == conninfo
     monkeypatch.setenv("PGHOST", "db.example")
-    assert PROVEN in _encrypted("dbname=aeorsync")
+    assert PROVEN in _with_tls_verification("dbname=aeorsync")
 
 
 @pytest.mark.parametrize(
@@ -67,21 +67,21 @@ def test_a_server_on_another_machine_has_to_prove_its_name_and_this_machine_need
 def test_so_it_has_as_a_standby_of_one_on_this_machine_or_named_by_its_address(
     conninfo: str,
 ) -> None:
-    assert PROVEN in _encrypted(conninfo)
+    assert PROVEN in _with_tls_verification(conninfo)
 
 
 def test_the_authorities_of_the_system_count_unless_somebody_says_otherwise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(opening, "_ROOTS", roots := tmp_path / "root.crt")
-    assert "sslrootcert=system" in _encrypted("host=db.example")
-    assert "sslrootcert=/ca" in _encrypted("host=db.example sslrootcert=/ca")
-    assert "sslmode=require" in _encrypted("host=db.example sslmode=require")
-    assert "sslrootcert" not in _encrypted("host=db.example sslmode=require")
+    assert "sslrootcert=system" in _with_tls_verification("host=db.example")
+    assert "sslrootcert=/ca" in _with_tls_verification("host=db.example sslrootcert=/ca")
+    assert "sslmode=require" in _with_tls_verification("host=db.example sslmode=require")
+    assert "sslrootcert" not in _with_tls_verification("host=db.example sslmode=require")
     with patch.object(opening, "version", return_value=15_00_04):
-        assert "sslrootcert" not in _encrypted("host=db.example")
+        assert "sslrootcert" not in _with_tls_verification("host=db.example")
     roots.touch()
-    assert "sslrootcert" not in _encrypted("host=db.example")
+    assert "sslrootcert" not in _with_tls_verification("host=db.example")
 
 
 def test_the_line_that_says_what_to_do_is_shown() -> None:
