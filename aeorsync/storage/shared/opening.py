@@ -100,7 +100,7 @@ def connect(place: SharedPlace) -> S3Store:
         keys = {"access_key_id": place.keys[0], "secret_access_key": place.keys[1]}
     elif place.credentials is not None:
         _read(place.credentials)
-        keys = {"credential_provider": partial(_provide, place.credentials)}
+        keys = {"credential_provider": partial(_provide_credentials, place.credentials)}
     endpoint = place.endpoint
     if place.is_in_host:
         endpoint = endpoint.replace("://", f"://{place.bucket}.", 1)
@@ -131,7 +131,7 @@ def _without_proxy(endpoint: str) -> "ClientConfig":
     return {"proxy_url": endpoint, "proxy_excludes": host}
 
 
-def _provide(path: Path) -> "S3Credential":
+def _provide_credentials(path: Path) -> "S3Credential":
     """Return the credentials from a file, which may be replaced while the node runs."""
     keys = _read(path)
     return {
