@@ -12,7 +12,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import Claim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
-from aeorsync.storage.shared.packs import ObjectPacks, Sights
+from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
 from aeorsync.storage.shared.pending import PACK, Pending, Synced
 from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
@@ -76,7 +76,7 @@ class Chunks(Records):
     _postgres: Postgres
     _wall: WallClock
     _packs: ObjectPacks
-    _sights: Sights
+    _sights: PackPresenceCache
     _claim: Claim
     _pending: Pending
 

@@ -274,7 +274,7 @@ class ReadAhead:
         return found
 
 
-class Sights:
+class PackPresenceCache:
     """Checks that packs exist and caches when each was last seen. Thread-safe.
 
     A client that uploads a file again skips the chunks that the index lists. If their pack had

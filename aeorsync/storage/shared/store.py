@@ -24,7 +24,7 @@ from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
 from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, translate_database_error
-from aeorsync.storage.shared.packs import ObjectPacks, Sights
+from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
 from aeorsync.storage.shared.pending import Pending, Synced
 from aeorsync.storage.shared.processes import (
     BEAT_S,
@@ -96,7 +96,7 @@ class SharedStore(Moving, Chunks):
         self._postgres = Postgres(conninfo, wall, self._require_empty_bucket)
         self._claim = Claim(self, self._postgres, objects, wall)
         self._packs = ObjectPacks(objects, self._announce, self._claim.confirm)
-        self._sights = Sights(self._packs, wall)
+        self._sights = PackPresenceCache(self._packs, wall)
         self._pending = Pending(self._packs, wall)
         self._ahead = {}
         # Whether the database lost commits that this process had seen, as after a failover to a
