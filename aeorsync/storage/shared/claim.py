@@ -41,7 +41,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket, is_local
 from aeorsync.storage.shared.database import Postgres
-from aeorsync.storage.shared.packs import ObjectPacks, sizes_in
+from aeorsync.storage.shared.packs import ObjectPacks, list_pack_sizes
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.movable import MOVE, refuse_moved
 from aeorsync.storage.store.notes import RAW, Note, NoteStore, packed
@@ -68,7 +68,7 @@ def require_unused(bucket: Bucket) -> None:
 
     Raises `CorruptError` if the folder contains packs or a node id.
     """
-    if any(bucket.list(_FOLDER)) or any(sizes_in(bucket)):
+    if any(bucket.list(_FOLDER)) or any(list_pack_sizes(bucket)):
         raise CorruptError(
             "the bucket has the data of another node, and the database has none; nothing was"
             " changed. Name the database of that node, restore it here, or name another folder of"

@@ -166,7 +166,7 @@ class ObjectPacks:
 
     def sizes(self) -> Iterator[tuple[int, int]]:
         """Yield number and size of each pack in the bucket."""
-        return sizes_in(self._bucket)
+        return list_pack_sizes(self._bucket)
 
     def remove(self, numbers: Sequence[int]) -> None:
         """Delete packs, ignoring those that no longer exist."""
@@ -180,7 +180,7 @@ def _name(number: int) -> str:
     return f"{_FOLDER}/{number:016x}"
 
 
-def sizes_in(bucket: Bucket) -> Iterator[tuple[int, int]]:
+def list_pack_sizes(bucket: Bucket) -> Iterator[tuple[int, int]]:
     """See `ObjectPacks.sizes`."""
     for found in bucket.list(_FOLDER):
         name = found["path"].rpartition("/")[2]
