@@ -78,7 +78,7 @@ class Pending:
                 self._changed.wait_for(lambda: len(self._moving) < _AT_ONCE)
         with self._changed:
             if uploads and self._size > _MOST:
-                raise _refused()
+                raise _bucket_unavailable_error()
             for chunk in owned:
                 if self.get(chunk.id) is None:
                     self._held[chunk.id] = chunk
@@ -115,7 +115,7 @@ class Pending:
         if size > SMALL:
             self._spared += size
             if self._spared > SPARE:
-                raise _refused()
+                raise _bucket_unavailable_error()
         return synced
 
     def choose(self, names: Collection[bytes]) -> Synced:
@@ -173,5 +173,5 @@ class Pending:
         return bool(places)
 
 
-def _refused() -> UnavailableError:
+def _bucket_unavailable_error() -> UnavailableError:
     return UnavailableError("the bucket does not answer; nothing was changed")
