@@ -13,7 +13,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import Claim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import PACK, Pending, Synced
+from aeorsync.storage.shared.pending import PACK, Pending, IndexBatch
 from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
@@ -275,7 +275,7 @@ class Chunks(Records):
         is_drafting = self._holds_write_lock
         self._index(self._pending.choose(self._needed) if is_drafting else self._pending.sync())
 
-    def _index(self, synced: Synced) -> None:
+    def _index(self, synced: IndexBatch) -> None:
         if synced.small or synced.placed:
             now_ms = self._wall.now_ms()
             self._postgres.write(lambda db: write_chunks(db, synced, now_ms))
@@ -324,7 +324,7 @@ class Chunks(Records):
             packs = list({at.pack for at in sound.values()})
 
             def work(db: Db) -> None:
-                write_chunks(db, Synced({}, sound, {}), now_ms)
+                write_chunks(db, IndexBatch({}, sound, {}), now_ms)
                 db.execute("UPDATE packs SET dead = NULL WHERE number = ANY(%s)", (packs,))
 
             self._postgres.write(work)

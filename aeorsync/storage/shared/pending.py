@@ -39,7 +39,7 @@ _REST_S: Final = 10.0
 log = get_logger(__name__)
 
 
-class Synced(msgspec.Struct, frozen=True):
+class IndexBatch(msgspec.Struct, frozen=True):
     """A batch of chunks to add to the index."""
 
     small: dict[bytes, StoredChunk]  # chunks whose bytes go into the database
@@ -96,7 +96,7 @@ class Pending:
                     return group[name]
             return self._placed.get(name)
 
-    def sync(self) -> Synced:
+    def sync(self) -> IndexBatch:
         """Upload all chunks buffered so far, except those destined for the database.
 
         Raises `UnavailableError` if the bucket rejects them and the database fallback has reached
@@ -118,15 +118,15 @@ class Pending:
                 raise _bucket_unavailable_error()
         return synced
 
-    def choose(self, names: Collection[bytes]) -> Synced:
+    def choose(self, names: Collection[bytes]) -> IndexBatch:
         """Select the named chunks, uploaded or not, and the rest of the buffer if small."""
         with self._changed:
             small = dict(self._held) if self._size <= SMALL else {}
             for group in (self._held, *self._moving.values()):
                 small.update((name, group[name]) for name in names if name in group)
-            return Synced(small, dict(self._placed), dict(self._made))
+            return IndexBatch(small, dict(self._placed), dict(self._made))
 
-    def record(self, synced: Synced) -> None:
+    def record(self, synced: IndexBatch) -> None:
         """Drop the chunks that are now indexed."""
         self.drop([*synced.small, *synced.placed])
         with self._changed:

@@ -15,7 +15,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime import randomness
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks
-from aeorsync.storage.shared.pending import Synced
+from aeorsync.storage.shared.pending import IndexBatch
 from aeorsync.storage.store.base import (
     ANSWER_COST,
     BEFORE_ALL,
@@ -356,7 +356,7 @@ def write_packs(db: Db, sizes: Mapping[int, int]) -> None:
         db.execute(_PACKS, (list(sizes), list(sizes.values())))
 
 
-def write_chunks(db: Db, synced: Synced, now_ms: int) -> None:
+def write_chunks(db: Db, synced: IndexBatch, now_ms: int) -> None:
     """Add chunks to the index, touched now."""
     write_packs(db, synced.packs)
     rows = [(name, 0, 0, len(c.data), c.size, c.codec) for name, c in synced.small.items()]

@@ -25,7 +25,7 @@ from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
 from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, translate_database_error
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import Pending, Synced
+from aeorsync.storage.shared.pending import Pending, IndexBatch
 from aeorsync.storage.shared.processes import (
     BEAT_S,
     CALM_S,
@@ -337,7 +337,7 @@ class SharedStore(Moving, Chunks):
         return removed
 
     def _commit(
-        self, commit: Commit, synced: Synced, token: bytes, since: int
+        self, commit: Commit, synced: IndexBatch, token: bytes, since: int
     ) -> tuple[Published, Collection[bytes]]:
         db, self._held = self._held or self._acquire_write_lock(), None
         is_again = self._since != since
