@@ -13,7 +13,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import Claim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import PACK, Pending, IndexBatch
+from aeorsync.storage.shared.pending import PACK, PendingChunks, IndexBatch
 from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
@@ -78,7 +78,7 @@ class Chunks(Records):
     _packs: ObjectPacks
     _sights: PackPresenceCache
     _claim: Claim
-    _pending: Pending
+    _pending: PendingChunks
 
     def head(self) -> Head:
         """See the contract."""

@@ -47,7 +47,7 @@ class IndexBatch(msgspec.Struct, frozen=True):
     packs: dict[int, int]  # sizes of new packs, by number
 
 
-class Pending:
+class PendingChunks:
     """The buffer of chunks that are not indexed yet. Thread-safe."""
 
     def __init__(self, packs: ObjectPacks, wall: WallClock) -> None:

@@ -25,7 +25,7 @@ from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
 from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, translate_database_error
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import Pending, IndexBatch
+from aeorsync.storage.shared.pending import PendingChunks, IndexBatch
 from aeorsync.storage.shared.processes import (
     BEAT_S,
     CALM_S,
@@ -97,7 +97,7 @@ class SharedStore(Moving, Chunks):
         self._claim = Claim(self, self._postgres, objects, wall)
         self._packs = ObjectPacks(objects, self._announce, self._claim.confirm)
         self._sights = PackPresenceCache(self._packs, wall)
-        self._pending = Pending(self._packs, wall)
+        self._pending = PendingChunks(self._packs, wall)
         self._ahead = {}
         # Whether the database lost commits that this process had seen, as after a failover to a
         # lagging standby. The in-memory state is then invalid, and the store must be reopened.
