@@ -91,7 +91,7 @@ class Processes:
         db.execute("DELETE FROM processes WHERE id = %s", (self.own,))
 
 
-def announce(db: Db, process: int) -> None:
+def notify_commit(db: Db, process: int) -> None:
     """Notify the other processes of a commit when the transaction completes."""
     db.execute("SELECT pg_notify(%s, %s)", (_CHANNEL, str(process)))
 

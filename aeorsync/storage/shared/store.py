@@ -33,7 +33,7 @@ from aeorsync.storage.shared.processes import (
     OTHERS,
     News,
     Processes,
-    announce,
+    notify_commit,
 )
 from aeorsync.storage.shared.records import (
     NEWEST,
@@ -356,7 +356,7 @@ class SharedStore(Moving, Chunks):
             write_chunks(db, synced, self._wall.now_ms())
             write_commit(db, commit)
             publish(db, done, token)
-            announce(db, self._processes.own)
+            notify_commit(db, self._processes.own)
             db.execute("COMMIT")
         return done, [name for (name,) in removed.fetchall()]
 
