@@ -16,7 +16,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.shared.processes import BEAT_S, News
+from aeorsync.storage.shared.processes import BEAT_S, CommitListener
 from aeorsync.storage.shared.store import SharedStore
 
 _POLL_S: Final = 1.0
@@ -43,7 +43,7 @@ class LeaderElection:
         self._work = work
         self._restart = restart
         self._is_working = False
-        self._news: News | None = None
+        self._news: CommitListener | None = None
         self._lock = asyncio.Lock()
 
     async def check_lease(self) -> None:
@@ -106,7 +106,7 @@ class LeaderElection:
             await asyncio.sleep(_POLL_S)
             await self.check_lease()
 
-    async def _follow(self, news: News) -> None:
+    async def _follow(self, news: CommitListener) -> None:
         """Follow the notifications until the connection is lost."""
         loop, heard = asyncio.get_running_loop(), asyncio.Event()
 

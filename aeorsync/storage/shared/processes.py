@@ -2,7 +2,7 @@
 
 One process is the leader (`api.state.caretaker`). The leader holds and renews a lease that is
 timed by the database clock. Each process also holds an advisory lock on its own id, which the
-database releases as soon as the connection closes (`News`). No process therefore has to wait for a
+database releases as soon as the connection closes (`CommitListener`). No process therefore has to wait for a
 dead leader's lease to expire.
 
 Each process reports the oldest head that it reads. Its later views use heads at least as new as
@@ -96,7 +96,7 @@ def notify_commit(db: Db, process: int) -> None:
     db.execute("SELECT pg_notify(%s, %s)", (_CHANNEL, str(process)))
 
 
-class News:
+class CommitListener:
     """A connection that listens for commit notifications. Use from one event loop only.
 
     Notifications are only hints: a server may drop them, and some databases do not support them.

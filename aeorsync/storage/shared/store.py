@@ -31,7 +31,7 @@ from aeorsync.storage.shared.processes import (
     CALM_S,
     GONE_S,
     OTHERS,
-    News,
+    CommitListener,
     Processes,
     notify_commit,
 )
@@ -291,10 +291,10 @@ class SharedStore(Moving, Chunks):
             self._find_newest(self._postgres.rows)
         return found
 
-    def news(self) -> News:
+    def news(self) -> CommitListener:
         """Return a listener that is notified when another process commits."""
         try:
-            news = News(self._conninfo, self._processes.own)
+            news = CommitListener(self._conninfo, self._processes.own)
         except psycopg.Error as error:
             raise translate_database_error(error) from error
         # If this process lost its previous connection, so did the others, as in a failover.
