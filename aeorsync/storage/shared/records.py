@@ -218,7 +218,7 @@ def write_note(db: Db, space: str, name: str, value: bytes) -> None:
     db.execute(_NOTE, (space, name, value))
 
 
-class Moving:
+class MovableRecords:
     """Base class of `storage.shared.store.SharedStore`."""
 
     _postgres: Postgres

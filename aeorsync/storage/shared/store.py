@@ -37,7 +37,7 @@ from aeorsync.storage.shared.processes import (
 )
 from aeorsync.storage.shared.records import (
     NEWEST,
-    Moving,
+    MovableRecords,
     Published,
     announce_pack,
     is_committed,
@@ -65,7 +65,7 @@ _EPOCHS: Final = "SELECT epoch, seq FROM epochs ORDER BY number DESC LIMIT %s"
 log = get_logger(__name__)
 
 
-class SharedStore(Moving, Chunks):
+class SharedStore(MovableRecords, Chunks):
     """See `storage.store.base.Store`."""
 
     is_shared = True
