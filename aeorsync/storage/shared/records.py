@@ -299,10 +299,10 @@ def _replace(db: Db, metadata: Metadata) -> None:
         head = metadata.head
         write_commit(db, Commit(head, head, conflicts=conflicts, answers=metadata.answers))
         # No process may continue this incarnation, which other processes started elsewhere.
-        publish(db, Published(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16))
+        publish(db, PublishedHead(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16))
 
 
-class Published(NamedTuple):
+class PublishedHead(NamedTuple):
     """A head as stored in the database."""
 
     number: int  # position in the sequence of heads
@@ -311,12 +311,12 @@ class Published(NamedTuple):
     head: Head
 
 
-def read_published(row: Sequence[Any]) -> Published:
+def read_published(row: Sequence[Any]) -> PublishedHead:
     """Return the head in a row of `NEWEST`."""
-    return Published(row[0], row[1], row[2], _decode(row[3]))
+    return PublishedHead(row[0], row[1], row[2], _decode(row[3]))
 
 
-def newest(db: Db) -> Published | None:
+def newest(db: Db) -> PublishedHead | None:
     """Return the node's newest head, or None in a new store."""
     row = db.execute(NEWEST, (0, 0), binary=True).fetchone()
     return None if row is None else read_published(row)
@@ -327,7 +327,7 @@ def is_committed(db: Db, token: bytes) -> bool:
     return db.execute("SELECT 1 FROM heads WHERE token = %s", (token,)).fetchone() is not None
 
 
-def publish(db: Db, head: Published, token: bytes) -> None:
+def publish(db: Db, head: PublishedHead, token: bytes) -> None:
     """Add the newest head."""
     db.execute(
         "INSERT INTO heads (number, root, seq, begun, epoch, token, head)"

@@ -38,7 +38,7 @@ from aeorsync.storage.shared.processes import (
 from aeorsync.storage.shared.records import (
     NEWEST,
     MovableRecords,
-    Published,
+    PublishedHead,
     announce_pack,
     is_committed,
     is_permitted,
@@ -104,7 +104,7 @@ class SharedStore(MovableRecords, Chunks):
         self.has_lost = False
         self._has_news, self._calm_at = False, 0.0
         self._learning = threading.Lock()
-        self._newest = Published(-1, 0, 0, first_head)
+        self._newest = PublishedHead(-1, 0, 0, first_head)
         self._epochs: list[tuple[int, int]] = []
         # The writer's connection count, and the head number when that connection was made.
         self._since = self._opened = 0
@@ -177,7 +177,7 @@ class SharedStore(MovableRecords, Chunks):
         self._adopt(found, ask)
         return db
 
-    def _begin_epoch(self, db: Db, last: Published) -> int:
+    def _begin_epoch(self, db: Db, last: PublishedHead) -> int:
         """Commit a new epoch, and return the number of its first head."""
         epoch = new_epoch()
         db.execute("INSERT INTO epochs (epoch, seq) VALUES (%s, %s)", (epoch, last.head.seq + 1))
@@ -186,7 +186,7 @@ class SharedStore(MovableRecords, Chunks):
         db.execute("COMMIT")
         return found.number
 
-    def _find_newest(self, ask: Ask) -> Published:
+    def _find_newest(self, ask: Ask) -> PublishedHead:
         known = self._newest
         rows = ask(NEWEST, (known.number, known.epoch))
         if known.epoch and not (rows and rows[0][-1]):
@@ -197,7 +197,7 @@ class SharedStore(MovableRecords, Chunks):
             return known
         return read_published(rows[0])
 
-    def _adopt(self, found: Published, ask: Ask) -> None:
+    def _adopt(self, found: PublishedHead, ask: Ask) -> None:
         """Adopt a head as the newest, unless another thread has seen a newer one."""
         if found.number <= self._newest.number:
             return
@@ -338,7 +338,7 @@ class SharedStore(MovableRecords, Chunks):
 
     def _commit(
         self, commit: Commit, synced: IndexBatch, token: bytes, since: int
-    ) -> tuple[Published, Collection[bytes]]:
+    ) -> tuple[PublishedHead, Collection[bytes]]:
         db, self._held = self._held or self._acquire_write_lock(), None
         is_again = self._since != since
         if is_again and is_committed(db, token):
@@ -350,7 +350,7 @@ class SharedStore(MovableRecords, Chunks):
         is_new = commit.after.incarnation != commit.before.incarnation and not is_again
         number = self._newest.number + 1
         begun = number if is_new else self._newest.begun
-        done = Published(number, begun, self._newest.epoch, commit.after)
+        done = PublishedHead(number, begun, self._newest.epoch, commit.after)
         with db.pipeline():  # one round trip
             removed = self._processes.remove_nodes(db, self.pins.oldest())
             write_chunks(db, synced, self._wall.now_ms())
