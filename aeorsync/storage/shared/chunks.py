@@ -13,7 +13,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.claim import Claim
 from aeorsync.storage.shared.database import Db, Postgres, match_ids
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import PACK, PendingChunks, IndexBatch
+from aeorsync.storage.shared.pending import PACK, IndexBatch, PendingChunks
 from aeorsync.storage.shared.records import Records, write_chunks, write_note, write_packs
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
@@ -194,7 +194,9 @@ class Chunks(Records):
         read, _ = self._packs.read(places)
         sound.update(name for name, chunk in read.items() if is_sound(chunk))
         damaged = {name: at for name, at in places.items() if name not in sound}
-        self._record_lost(damaged, [name for name in ids if name not in places and name not in sound])
+        self._record_lost(
+            damaged, [name for name in ids if name not in places and name not in sound]
+        )
 
     @property
     def held_back(self) -> str | None:

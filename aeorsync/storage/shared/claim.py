@@ -15,9 +15,9 @@ predate the copy. When the copy finds an unknown mark, it stops deleting from th
 A crash between steps leaves an extra mark or a row without a mark. Both are harmless.
 
 A copy can also be newer than the last mark, if the original database is stopped. A database that
-is not at its recorded location (`DatabaseLocation`) therefore recognizes no marks. The new location is
-accepted when a process has used the database throughout the move, or when an operator deletes the
-marks.
+is not at its recorded location (`DatabaseLocation`) therefore recognizes no marks. The new
+location is accepted when a process has used the database throughout the move, or when an operator
+deletes the marks.
 
 A database is treated as a copy if it starts at another location or finds that its newest mark is
 gone. A copy writes no marks and does not affect the original. If a database is at its recorded

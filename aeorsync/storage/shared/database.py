@@ -169,8 +169,8 @@ class Postgres:
         """Connect and upgrade the tables, waiting for the server if it is unavailable.
 
         The schema is the first one in the ``search_path`` of ``conninfo``. For ``require_new``,
-        see `migrate_schema`. Raises `UnavailableError` if the server does not respond or rejects the
-        login, and `CorruptError` if the tables belong to a newer version.
+        see `migrate_schema`. Raises `UnavailableError` if the server does not respond or rejects
+        the login, and `CorruptError` if the tables belong to a newer version.
         """
         self._conninfo = conninfo
         self._wall = wall
@@ -194,7 +194,10 @@ class Postgres:
             begin()
         except psycopg.Error as error:
             if isinstance(error, _AWAY):
-                log.warning("this process waits for the database", reason=translate_database_error(error).message)
+                log.warning(
+                    "this process waits for the database",
+                    reason=translate_database_error(error).message,
+                )
             self.patiently(begin)
 
     def rows(self, query: str, values: Values = ()) -> list[tuple[Any, ...]]:

@@ -52,7 +52,10 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
         raise StartupError(error.message, DATA_LOCKED) from error
     try:
         packs, head = connect(place), first_head(new_node_id())
-        conninfo, closed = _with_tls_verification(place.postgres), lock.release if lock else _nothing
+        conninfo, closed = (
+            _with_tls_verification(place.postgres),
+            lock.release if lock else _nothing,
+        )
         store = SharedStore(conninfo, packs, head, SystemClock(), closed)
         if folder is None and is_used(store):
             # The data is being moved. With the wrong bucket folder, all chunks would look damaged.

@@ -2,8 +2,8 @@
 
 One process is the leader (`api.state.caretaker`). The leader holds and renews a lease that is
 timed by the database clock. Each process also holds an advisory lock on its own id, which the
-database releases as soon as the connection closes (`CommitListener`). No process therefore has to wait for a
-dead leader's lease to expire.
+database releases as soon as the connection closes (`CommitListener`). No process therefore has to
+wait for a dead leader's lease to expire.
 
 Each process reports the oldest head that it reads. Its later views use heads at least as new as
 the one it knew then, so the report stays valid until the next one. A process that sends no

@@ -274,7 +274,7 @@ class MovableRecords:
 
 def _replace(db: Db, metadata: Metadata) -> None:
     db.execute("SELECT 1 FROM turn FOR UPDATE")
-    last = newest(db)
+    last = read_newest_head(db)
     number = 0 if last is None else last.number + 1
     for table in _REPLACED:
         db.execute(f"DELETE FROM {table}")  # noqa: S608 - our own words
@@ -299,7 +299,9 @@ def _replace(db: Db, metadata: Metadata) -> None:
         head = metadata.head
         write_commit(db, Commit(head, head, conflicts=conflicts, answers=metadata.answers))
         # No process may continue this incarnation, which other processes started elsewhere.
-        publish(db, PublishedHead(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16))
+        publish(
+            db, PublishedHead(number, 0, metadata.epochs[-1][0], head), randomness.token_bytes(16)
+        )
 
 
 class PublishedHead(NamedTuple):
@@ -316,7 +318,7 @@ def read_published(row: Sequence[Any]) -> PublishedHead:
     return PublishedHead(row[0], row[1], row[2], _decode(row[3]))
 
 
-def newest(db: Db) -> PublishedHead | None:
+def read_newest_head(db: Db) -> PublishedHead | None:
     """Return the node's newest head, or None in a new store."""
     row = db.execute(NEWEST, (0, 0), binary=True).fetchone()
     return None if row is None else read_published(row)

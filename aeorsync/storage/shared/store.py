@@ -23,9 +23,15 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.chunks import Chunks
 from aeorsync.storage.shared.claim import Claim, require_unused
-from aeorsync.storage.shared.database import IN_DOUBT, Db, Postgres, Values, translate_database_error
+from aeorsync.storage.shared.database import (
+    IN_DOUBT,
+    Db,
+    Postgres,
+    Values,
+    translate_database_error,
+)
 from aeorsync.storage.shared.packs import ObjectPacks, PackPresenceCache
-from aeorsync.storage.shared.pending import PendingChunks, IndexBatch
+from aeorsync.storage.shared.pending import IndexBatch, PendingChunks
 from aeorsync.storage.shared.processes import (
     BEAT_S,
     CALM_S,

@@ -212,7 +212,9 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
         (DatabaseLocation("other", "run", ("a",)), False),
     ],
 )
-def test_a_home_is_known_by_its_address_or_by_its_run(found: DatabaseLocation, *, is_it: bool) -> None:
+def test_a_home_is_known_by_its_address_or_by_its_run(
+    found: DatabaseLocation, *, is_it: bool
+) -> None:
     assert DatabaseLocation("server", "run", ("a", "b")).has(found) is is_it
 
 

@@ -86,7 +86,10 @@ def test_the_authorities_of_the_system_count_unless_somebody_says_otherwise(
 
 def test_the_line_that_says_what_to_do_is_shown() -> None:
     told = "root certificate file does not exist\nEither provide the file, or do that"
-    assert "; Either provide the file" in translate_database_error(psycopg.OperationalError(told)).message
+    assert (
+        "; Either provide the file"
+        in translate_database_error(psycopg.OperationalError(told)).message
+    )
 
 
 def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server) -> None:
