@@ -1,34 +1,36 @@
-"""Collects garbage: marks what is in use, sweeps the rest, and gives the disk space back.
+"""Collects garbage: marks the data in use, sweeps the rest, and frees the disk space.
 
-These are in use:
-- everything in the live tree and the tree of tombstones, with losers of conflicts and the files
-  that can be undeleted;
-- everything in the trees of snapshots and the trees that forks began with;
-- everything that an open view shows;
-- chunks that were touched less than `GRACE_MS` ago. On a full disk it is `SHORT_MS`: as long as a
-  client may need to commit an upload.
+The following data is in use:
 
-Bytes of replaced versions go if they take too much of the disk (`storage.maintenance.eviction`).
+- everything in the live tree and the tombstone tree, including the losing versions of conflicts
+  and the files that can be undeleted;
+- everything in the trees of snapshots and the base trees of forks;
+- everything that an open view can read;
+- chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is `SHORT_MS`,
+  the time that a client may need to commit an upload.
 
-Where folders limit their copies, files go that other nodes have confirmed to keep
-(`storage.maintenance.released`).
+The content of replaced versions is evicted if it takes too much disk space
+(`storage.maintenance.eviction`).
 
-The node goes on serving meanwhile:
+If a folder limits its number of copies, this node removes the files that other nodes have
+confirmed they store (`storage.maintenance.released`).
 
-1. *Mark* from views, outside the writer thread, twice: the second time adds what was committed
-   during the first.
-2. *Sweep* in steps. Each runs in the writer thread between two commits, and first marks what has
-   changed since. So a chunk or node that was just committed is never swept.
-3. A client may have been told that a chunk is held, and commit after it was swept. The writer
-   refuses that commit (`storage.commit.sweep_guard`), and the client uploads the chunk again.
+The node continues to serve requests during a collection:
+
+1. *Mark* from views, outside the writer thread. Marking runs twice, and the second pass adds the
+   data that was committed during the first.
+2. *Sweep* in steps. Each step runs in the writer thread between two commits and first marks any
+   new changes. A chunk or tree node that was just committed is therefore never swept.
+3. A client may learn that a chunk is stored, and commit after that chunk was swept. The writer
+   rejects that commit (`storage.commit.sweep_guard`), and the client uploads the chunk again.
 4. *Compact* the packs (`storage.store.compaction`), and trim the feed.
 
-Marks are never removed during a collection, so it sweeps nothing that a view shows which was
-opened after the first marking. It waits for older views; if one stays open, it sweeps nothing.
+Marks are never removed during a collection, so views opened after the first marking pass are safe.
+The collection waits for older views to close. If an older view stays open, nothing is swept.
 
-If a tree or manifest is damaged, or a snapshot's tree is incomplete here, the chunks below are
-unknown. Then nothing is swept either, and the report says why. The same holds if a copy of the
-store uses the same place (`core.lost_bytes`).
+If a tree or manifest is damaged, or a snapshot's tree is incomplete on this node, the chunks that
+it references are unknown. In that case nothing is swept, and the report gives the reason. The same
+applies if a copy of the store uses the same storage location (`core.lost_bytes`).
 """
 
 import threading
@@ -92,9 +94,9 @@ class Collected:
     chunks: int = 0  # number of unused chunks that were old enough to be swept
     nodes: int = 0  # number of unused tree nodes
     chunk_bytes: int = 0  # stored bytes of `chunks`
-    freed_bytes: int = 0  # bytes given back to the file system
+    freed_bytes: int = 0  # bytes returned to the file system
     packs: int = 0  # pack files that were rewritten or removed
-    held_back: str | None = None  # why some or all garbage was not swept; None when all was
+    held_back: str | None = None  # why garbage was left unswept; None if all was swept
 
 
 class Collector:
@@ -115,7 +117,7 @@ class Collector:
         self._is_stopped = threading.Event()
 
     def stop(self) -> None:
-        """Make a running collection end soon, and refuse new ones."""
+        """Ask a running collection to stop, and reject new collections."""
         self._is_stopped.set()
 
     def last_ms(self) -> int:
@@ -159,7 +161,7 @@ class Collector:
                 before = now_ms - min(SHORT_MS, ran_ms)
             since = NEVER_MS if deleted else 0
             if deleted and is_limited:
-                # A file may have moved to a path of other nodes, which have not fetched it yet.
+                # A file may have moved to a path that other nodes store but have not fetched yet.
                 since = now_ms - DAY_MS
             if at_once:
                 before, garbage = before if is_limited else NEVER_MS, 0.0
@@ -198,7 +200,7 @@ class _GarbageCriteria:
 
 @dataclass(slots=True)
 class _Run:
-    """One collection. It ends when ``stopped`` is set, or ``check`` raises."""
+    """One garbage collection. It ends early if ``stopped`` is set or ``check`` raises."""
 
     repository: Repository
     terms: _GarbageCriteria
@@ -268,7 +270,7 @@ class _Run:
 
     def _compact(self, *, dry_run: bool = False) -> Compacted:
         def goes_on() -> bool:
-            self._check_stop()  # raises, or a purge would count as done too early
+            self._check_stop()  # must raise, or a purge would be marked complete too early
             return True
 
         garbage, days = self.terms.garbage, self.terms.backup_days
@@ -399,7 +401,7 @@ class _Run:
         return []
 
     def _drop_replaced(self) -> None:
-        """In the writer thread: remove the tree nodes that wait for the next commit."""
+        """In the writer thread: remove the tree nodes that the next commit would remove."""
         head = self._store.head()
         self._store.commit(Commit(head, head))
 

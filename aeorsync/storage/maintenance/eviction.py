@@ -1,20 +1,21 @@
-"""Chooses the replaced versions whose bytes a garbage collection evicts, and reports the result.
+"""Selects the replaced versions that garbage collection evicts, and reports the result.
 
-Replaced versions may take a quarter of the disk. On a full disk they are evicted until a twentieth
-of it is free, those first that were replaced longest ago. Garbage counts as free space, even if it
-is too new to be swept yet, so no version is evicted for a failed upload.
+Replaced versions may use a quarter of the disk. On a full disk they are evicted, least recently
+replaced first, until a twentieth of the disk is free. Garbage counts as free space even if it is
+too new to be swept, so a failed upload never causes an eviction.
 
-These are never evicted; a full node refuses uploads instead:
+The following versions are never evicted. A full node rejects uploads instead.
 
-- versions that were replaced in the last hour;
-- the *last good version* of each file: the one before its latest series of changes. A series ends
-  with a pause of `SERIES_GAP_MS`, and a restore starts none. So ransomware cannot displace it by
-  writing a file repeatedly. A version that is larger than a quarter of all of these together is
-  not protected, so that one large file that is rewritten often does not block all uploads.
+- Versions that were replaced in the last hour.
+- The *last good version* of each file, which is the version before its latest series of changes. A
+  series ends with a pause of `SERIES_GAP_MS`, and a restore does not start a series. Ransomware
+  therefore cannot displace this version by writing a file repeatedly. A last good version is not
+  protected if it exceeds a quarter of the total size of all last good versions, so that one large,
+  frequently rewritten file cannot block all uploads.
 
-Only bytes are evicted: the list of versions stays, and another node that still has the bytes gives
-them back (`api.snapshots.restores`). The node records what it has evicted, so that it does not
-fetch that again by itself (`cluster.placement.rebalancer`).
+Only content is evicted. The list of versions remains, and a restore fetches the content from
+another node that still has it (`api.snapshots.restores`). The node records its evictions so that
+it does not fetch the evicted content again automatically (`cluster.placement.rebalancer`).
 """
 
 import sys
@@ -134,7 +135,7 @@ def plan_eviction(
 
 
 def _classify(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[bytes]]:
-    """Return the keys of the protected versions, and those of the others, the latest first."""
+    """Return the keys of the protected versions, and of the other versions (newest first)."""
     sizes: dict[bytes, int] = {}
     times: dict[bytes, int] = {}
     for _, versions in replaced_by_path(view):
@@ -167,7 +168,7 @@ def _measure(
     marks: Marking,
     check: Callable[[], None],
 ) -> list[_StoredVersion]:
-    """Mark the chunks of replaced versions; return those versions that had unmarked ones."""
+    """Mark the chunks of replaced versions, and return the versions that had unmarked chunks."""
     stored = []
     for key in keys:
         check()
@@ -195,7 +196,7 @@ def _cutoff(versions: Sequence[_StoredVersion], budget: int) -> int:
 
 
 def _unused_bytes(repository: Repository, marks: Marking, check: Callable[[], None]) -> int:
-    """Return the stored bytes of chunks that nothing refers to; only the trash is not marked."""
+    """Return the stored size of unreferenced chunks. ``marks`` covers all but the trash."""
     repository.store.flush()
     with repository.view() as view:
         marks.add_head_tree(view.head.graves)

@@ -1,1 +1,1 @@
-"""Makes snapshots and forks, lists the history of a path, and restores earlier states."""
+"""Creates snapshots and forks, lists version history, and restores earlier states."""

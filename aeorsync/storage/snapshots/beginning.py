@@ -1,7 +1,8 @@
-"""Recognizes a restore to a time before a folder had any file, and finds when its history begins.
+"""Detects a restore to a time before a folder had any files.
 
-Such a restore would only delete. A folder whose files had been deleted by that time is different:
-returning to that state is how a restore of them is undone.
+Such a restore would only delete files, so this module finds the time at which the folder's history
+begins. A folder whose files had been deleted by the requested time is a different case: returning
+to that empty state is how a user undoes a restore of those files.
 """
 
 from collections.abc import Sequence

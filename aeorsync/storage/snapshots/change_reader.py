@@ -1,17 +1,18 @@
-"""Reads the changes in a directory from the newest back, without reading all of its past.
+"""Reads the changes in a directory, newest first, without reading its whole history.
 
-No index orders versions by time. But the entry of a path gives its last change, and bounds the
-time of the one before:
+No index orders versions by time. However, the entry of a path contains its last change and gives
+an upper bound for the time of the previous change:
 
-- A tombstone says when the version that it deleted had arrived.
-- The vector of a live version holds the dot of its predecessor. The dots of one incarnation grow
-  with time, so once the time of one is known, no lower one is later.
+- A tombstone records when the deleted version arrived.
+- The version vector of a live version contains the dot of its predecessor. The dots of an
+  incarnation increase with time, so the time of one dot is an upper bound for all lower dots.
 
-So the reader scans all entries once, and then reads the past versions of one path after another,
-those with the latest bound first. All changes after the `horizon` are known by then.
+The reader therefore scans all entries once. It then reads the past versions path by path, starting
+with the path that has the latest bound. At any point, all changes after the `horizon` are known.
 
-One exception: a file that was deleted after a conflict may have another side that arrived later
-than its tombstone says. That edit is found only when the past of its path is read.
+There is one exception. If a file was deleted after a conflict, another side of the conflict may
+have arrived later than the tombstone records. That edit is found only when the history of its path
+is read.
 """
 
 from collections import defaultdict
@@ -41,9 +42,9 @@ from aeorsync.storage.tree.views import View
 
 _MAX_SAMPLES: Final = 1000
 _MAX_CHANGES: Final = 200_000
-"""Past changes that are held in memory, beside three for each path; older ones are dropped."""
+"""Maximum past changes held in memory, plus three per path. Older changes are dropped."""
 _MAX_OVERHEAD: Final = 4096
-"""Bytes that encryption is expected to add to a file, beside a half of its size."""
+"""Expected maximum bytes that encryption adds to a file, on top of half the file's size."""
 _MIN_AGE_MS: Final = 1000
 """Files that arrive closer together than this are not an original and its copy."""
 _DIRECTORY: Final = int(Kind.DIRECTORY)
@@ -60,12 +61,12 @@ class _Predecessor(msgspec.Struct, frozen=True, gc=False):
 
 
 class ChangeReader:
-    """Reads the changes before a time, of the paths that a key may read. Blocking.
+    """Reads the changes before a time, for the paths that an API key may read. Blocking.
 
     Attributes:
-        path_count: Entries in the directory, live or deleted.
-        file_count: Live files and symlinks among them.
-        version_count: Versions of the paths whose past was read.
+        path_count: The number of entries in the directory, live or deleted.
+        file_count: The number of those entries that are live files or symlinks.
+        version_count: The number of versions of the paths whose history was read.
     """
 
     def __init__(self, view: View, directory: TreePath, access: Access, before_ms: int) -> None:
@@ -90,7 +91,7 @@ class ChangeReader:
 
     @property
     def horizon(self) -> int:
-        """The time after which all changes are known; 0 if all are."""
+        """The time after which all changes are known, or 0 if the whole history is known."""
         return max(self._dropped_ms, *self._bounds())
 
     @property
@@ -249,7 +250,8 @@ class ChangeReader:
     def _marked_if_copy(self, added: FileChange) -> FileChange:
         """Mark a new file that may be an encrypted copy: ``a.txt.locked`` beside ``a.txt``.
 
-        Ransomware leaves these, and the deletions of the originals may be held back.
+        Ransomware creates such copies, and the mass-deletion guard may be holding the deletions of
+        the originals.
         """
         stem = without_extension(added.key)
         if stem == added.key or stem not in self._key_set:

@@ -1,21 +1,20 @@
-r"""Forks: a second state of the tree that clients can write to.
+"""Implements forks, which are writable branches of the tree.
 
-A fork consists of the tree it began with, which is kept, and of its changes. The changes are
-ordinary entries in the system namespace, so they are durable, replicate and merge by the same code
-as all others.
+A fork consists of its base tree, which is retained, and its changes. The changes are ordinary
+entries in the system namespace, so the usual code persists, replicates and merges them.
 
-    in the fork       in the present tree
+    in the fork       in the current tree
     -----------       -------------------
     /a.txt written    /.aeordb-system/forks/<id>/a.txt
     /a.txt deleted    a live entry at the same path, with the content type `GONE`; a tombstone
                       would mean that the fork has not changed /a.txt
-    not changed       no entry; readers see the tree that the fork began with
+    not changed       no entry; readers see the base tree
 
-A change hides what the fork inherited at its path. So inherited versions that the writer had not
-seen are first copied into the fork, where they are in conflict with the change.
+A change hides the versions that the fork inherited at that path. Inherited versions that the
+writer had not seen are therefore first copied into the fork, where they conflict with the change.
 
-Every write to a fork also writes its record again, unchanged. So if one client deletes the fork
-while another writes to it on another node, the record is in conflict, and the fork stays.
+Every write to a fork also rewrites the fork's record, unchanged. If one client deletes the fork
+while another client writes to it on another node, the record is in conflict and the fork is kept.
 """
 
 from collections.abc import Iterable, Iterator
@@ -182,7 +181,7 @@ class ForkDraft(Draft):
             return
         for version in (*inherited.losers, inherited.winner):
             if not (version.deleted or covers(context, version.dot)):
-                # The copy keeps stamp and node, by which `promote` recognizes it.
+                # The copy keeps the stamp and node, which `promote` uses to recognize it.
                 self._draft.write(target, state_of(version), own.context if own else (), version)
 
     def bury(self, tombstones: Iterable[Tombstone]) -> None:
@@ -282,7 +281,7 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
 
 
 def _is_copy(version: Version, inherited: Version) -> bool:
-    """Whether a version of a fork is the unchanged copy of an inherited one."""
+    """Whether a version in a fork is an unchanged copy of an inherited version."""
     return (version.stamp, version.node) == (inherited.stamp, inherited.node)
 
 

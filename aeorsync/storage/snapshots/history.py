@@ -28,9 +28,9 @@ from aeorsync.storage.tree.views import View
 class HistoryStep:
     """One change in the history of a path."""
 
-    snapshot: Snapshot | None  # the first snapshot with the new state; None for the present tree
-    # When that snapshot was made, or for the present tree, when the state was written;
-    # milliseconds since the Unix epoch.
+    snapshot: Snapshot | None  # the first snapshot with the new state; None for the current tree
+    # The creation time of that snapshot or, for the current tree, the time when the state was
+    # written. In milliseconds since the Unix epoch.
     when: int
     change: str  # `added`, `modified` or `deleted`
     version: Version  # the version after the change; for a deletion, the version before it
@@ -42,8 +42,8 @@ class History:
     """The history of a path, as far as this node knows it."""
 
     steps: list[HistoryStep]  # all changes, newest first
-    unseen: list[Snapshot]  # snapshots that were skipped, since their trees are incomplete here
-    head: bytes  # root of the present live tree
+    unseen: list[Snapshot]  # snapshots skipped because their trees are incomplete on this node
+    head: bytes  # root of the current live tree
     # Versions that were replaced, deleted or discarded, or are in conflict; newest first.
     past: list[PastVersion]
     moves: list[Move]  # the moves that brought the file to this path, newest first

@@ -1,21 +1,22 @@
-"""Tells what a path, and all below it, was at a moment, and makes it that again.
+"""Determines the state of a path and its descendants at a past time, and restores it.
 
-The timeline of each path (`storage.snapshots.timeline`) says it:
+The state follows from the timeline of each path (`storage.snapshots.timeline`):
 
-    at that moment                                    it was
-    --------------                                    ------
-    versions had arrived, and had not yet left        these; several are a conflict
-    it had been deleted, or came to be later          nothing
-    an older version is kept                          that one
-    else                                              not known: nothing is done there
+    at the requested time                       resulting state
+    ---------------------                       ---------------
+    versions had arrived and not yet ended      those versions; more than one is a conflict
+    the path was deleted or not yet created     the path did not exist
+    only an older version is retained           that older version
+    otherwise                                   unknown; a restore leaves the path unchanged
 
-Past versions are thinned out after an hour, so from then on it may be a slightly older version,
-unless a snapshot from about that time has the one that it was.
+Past versions are thinned after an hour. From then on the result may be a slightly older version,
+unless a snapshot from about that time contains the exact version.
 
-If nothing was at a path then, but it has been moved since, it is what it was at its old place
-(`origins`).
+If a path did not exist at that time because it was moved there later, its state is taken from its
+previous path (`origins`).
 
-What a restore replaces is kept: it can be undone like any other change.
+The versions that a restore replaces are retained, so a restore can be undone like any other
+change.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -233,8 +234,8 @@ def _find_moved(
 ) -> None:
     """Detect files that were moved by older nodes, which do not record arrivals.
 
-    ``look`` holds the states without move detection and is updated in place. ``deleted`` holds the
-    last version of each deleted file that appears to have existed at that time.
+    ``subtree`` holds the states without move detection and is updated in place. ``deleted`` holds
+    the last version of each deleted file that appears to have existed at that time.
     """
     for key, came in arrivals(view, deleted).items():
         if came > when_ms:
@@ -413,7 +414,7 @@ Deletions: TypeAlias = Mapping[bytes, list[Deletion]]
 
 
 def _deletions_of(view: View, versions: Iterable[PastVersion]) -> Deletions:
-    """Return where some contents were deleted. Blocking; reads all tombstones of files."""
+    """Find where the contents of ``versions`` were deleted. Blocking; reads all tombstones."""
     found: dict[bytes, list[Deletion]] = {one.version.content.hash: [] for one in versions}
     for key, data in view.tombstones(ROOT) if found else ():
         last = visible_versions(decode_entry(data)).winner

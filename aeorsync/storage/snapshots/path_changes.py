@@ -41,7 +41,7 @@ class PathPast(NamedTuple):
 
     changes: list[FileChange]
     versions: int  # number of versions of the path
-    # No version that the entry replaced was written later than this.
+    # An upper bound for the write time of every version that the entry replaced.
     previous_ms: int
 
 
@@ -64,7 +64,7 @@ class PastReader:
         is_plain = not sides and len(entry.versions) == 1 and sight.is_live
         may_stop = is_plain and self._arrived_in_order(key, sight.winner, rows)
         replaced, skipped = self._replaced(key, rows, may_stop=may_stop)
-        # Versions after the first one that is too late have no effect on the earlier changes.
+        # Versions after the first one past the cutoff do not affect the earlier changes.
         versions = (
             replaced if skipped else [*replaced, *self._present(key, entry, replaced), *sides]
         )
@@ -90,7 +90,7 @@ class PastReader:
         return self._has_arrivals
 
     def _rows(self, key: bytes) -> list[_Row]:
-        """Return the tombstones that keep the replaced versions of a path, oldest first."""
+        """Return the tombstones that store the replaced versions of a path, oldest first."""
         view, prefix = self._view, REPLACED + key + b"\0"
         rows = merkle.scan(view.head.graves, view.cache.read, prefix + b"0", prefix + b"1")
         start = len(prefix)
@@ -134,7 +134,7 @@ class PastReader:
     def _present(
         self, key: bytes, entry: Entry, replaced: list[PastVersion]
     ) -> Iterator[PastVersion]:
-        """Yield the versions of an entry; a deletion that lost to an edit has deleted nothing."""
+        """Yield the versions of an entry, omitting a deletion that lost to an edit."""
         sight = visible_versions(entry)
         since = max((one.until for one in replaced), default=0)
         for version in entry.versions:
@@ -180,7 +180,7 @@ def change_of(
 
 
 def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
-    """Return the change that a tombstone stands for; None for the temporary file of a save."""
+    """Return the deletion that a tombstone records, or None for an editor's temporary file."""
     when = version.updated
     if when - since < SAVING_MS and scratch_names.is_temporary(from_key(key)):
         return None
@@ -240,7 +240,7 @@ def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> File
 
 
 def _is_first(one: PastVersion) -> bool:
-    """Whether the oldest kept version of a path was its first."""
+    """Whether the oldest retained version of a path was also its first version."""
     if one.arrival is not None:
         return one.arrival.is_first
     return not one.version.base or one.written - one.version.created < _SAME_COMMIT_MS

@@ -146,7 +146,7 @@ def has_traces(
     applies: Applies = _all,
     current: Current = None,
 ) -> bool:
-    """Whether the trees of a snapshot or fork hold a version of a path that a vector covers."""
+    """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
     found = traces_in(view.at(*record.trees), path)
     return any(has_any(trace, seen, current) and applies(*trace) for trace in found)
 
@@ -159,7 +159,7 @@ def remove_purged_versions(
     applies: Applies = _all,
     current: Current = None,
 ) -> None:
-    """Rewrite a snapshot or fork without the versions of a path that a vector covers.
+    """Rewrite a snapshot or fork without the versions of a path that ``seen`` covers.
 
     The id and name are preserved. Nothing is written if the record is changed concurrently.
     Blocking; durable on return.

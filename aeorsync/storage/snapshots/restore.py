@@ -1,13 +1,13 @@
 """Restores the tree, a folder or a file to an earlier state.
 
-The old state is written as new versions, which replace all current ones, tombstones included. So a
-restore is an ordinary change: it replicates, and may conflict with edits made elsewhere at the
-same time. Paths that were in conflict in the old state are in conflict again.
+The old state is written as new versions, which replace all current versions, including tombstones.
+A restore is therefore an ordinary change: it replicates, and it may conflict with concurrent edits
+on other nodes. Paths that were in conflict in the old state are in conflict again.
 
-The same commit makes a snapshot of the state before the restore. Where snapshots are switched off,
-only a single file can be restored; the version it replaces is kept (`storage.commit.past`).
+The same commit creates a snapshot of the state before the restore. If snapshots are disabled, only
+a single file can be restored, and the replaced version is retained (`storage.commit.past`).
 
-Private folders that are there stay as they are (`storage.tree.private_folders`).
+Existing private folders are not changed (`storage.tree.private_folders`).
 """
 
 from collections.abc import Iterator, Sequence
@@ -41,7 +41,7 @@ class Restored:
     """The result of a restore."""
 
     changed: int
-    # Name of the snapshot of the state before; None when nothing changed or snapshots are off.
+    # Name of the pre-restore snapshot; None if nothing changed or snapshots are disabled.
     before: str | None = None
     replaced: Sequence[Version] = ()  # replaced versions that are kept without a snapshot
     private: Sequence[TreePath] = ()  # private folders that differed and were left unchanged
@@ -192,7 +192,7 @@ def _apply_plan(
         entry = draft.entry(key)
         context = entry.context if entry is not None else ()
         if data is not None:
-            # All get the same context, so that versions in conflict are in conflict again.
+            # Using one context for all versions recreates any conflict between them.
             versions = _sorted(_to_restore(data, entry))
             for version in versions:
                 draft.write(
@@ -225,12 +225,12 @@ def _is_one_file(plan: _Plan) -> bool:
 
 
 def _differs(entry: Entry | None, data: bytes | None) -> bool:
-    """Whether restoring an encoded entry would change the present one."""
+    """Whether restoring an encoded entry would change the current entry."""
     return _states(entry) != ([] if data is None else _states(_to_restore(data, entry)))
 
 
 def _to_restore(data: bytes, entry: Entry | None) -> Entry:
-    """Return an encoded entry as it is restored over the present one."""
+    """Decode an old entry and apply the permission restrictions of the current entry."""
     return Entry(
         tuple(_with_current_restrictions(old, entry) for old in decode_entry(data).versions)
     )

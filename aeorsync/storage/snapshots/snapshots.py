@@ -65,10 +65,10 @@ def forks(repository: Repository) -> list[Fork]:
 
 
 def find_record(records: Iterable[Record], text: str, what: str) -> Record:
-    """Return the record with this id, else with this name, else the latest with this root.
+    """Find a record by id, then by name, then by root (the latest record with that root).
 
-    ``what`` is the word for such a record in errors. Raises `NotFoundError` if there is none,
-    `ConflictError` if several have this name.
+    ``what`` names the kind of record in error messages. Raises `NotFoundError` if no record
+    matches, and `ConflictError` if several records have the name.
     """
     known = list(records)
     for record in known:
@@ -118,11 +118,11 @@ def check_metadata(metadata: dict[str, str]) -> None:
 def make_snapshot(
     repository: Repository, draft: Draft, name: str, metadata: dict[str, str]
 ) -> tuple[Snapshot, bool]:
-    """Make a snapshot of the present tree; O(1) for any size.
+    """Create a snapshot of the current tree, in constant time.
 
-    Returns the snapshot, and whether it existed already: with this name, and no change since.
-    Raises `ConflictError` if a snapshot of another state has the name, and `DeniedError` if
-    snapshots are switched off.
+    Returns the snapshot and whether it already existed. An existing snapshot is returned if it has
+    this name and the tree has not changed since. Raises `ConflictError` if a snapshot of a
+    different state has the name, and `DeniedError` if snapshots are disabled.
     """
     require_snapshots_enabled(repository, draft)
     for known in read_snapshots(draft.view, repository.read):
@@ -137,11 +137,11 @@ def make_snapshot(
 def auto_snapshot(
     repository: Repository, draft: Draft, reason: str, by: Snapshot | None = None
 ) -> Snapshot:
-    """Make an automatic snapshot of the present tree.
+    """Create an automatic snapshot of the current tree.
 
-    ``reason`` is the operation it is made before: ``restore``, ``promote`` or ``delete``; empty
-    for a scheduled one. ``by`` is the snapshot to which the whole tree is about to be restored, if
-    any. Raises `DeniedError` if snapshots are switched off.
+    ``reason`` is the operation that follows the snapshot: ``restore``, ``promote`` or ``delete``.
+    It is empty for a scheduled snapshot. ``by`` is the snapshot to which the whole tree is about
+    to be restored, if any. Raises `DeniedError` if snapshots are disabled.
     """
     require_snapshots_enabled(repository, draft)
     when = datetime.fromtimestamp(draft.now_ms / 1000, UTC).isoformat(" ", "milliseconds")
@@ -185,14 +185,14 @@ def change_trees(
 
 
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
-    """Delete a snapshot on all nodes; garbage collection removes the files that only it had."""
+    """Delete a snapshot on all nodes. Garbage collection later frees its unshared content."""
     chosen = find_record(read_snapshots(draft.view, repository.read), text, "snapshot")
     delete_record(draft, chosen.path)
     return chosen
 
 
 def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> Fork:
-    """Make a fork of the present tree, or of a snapshot's; O(1) for any size.
+    """Create a fork of the current tree or of a snapshot, in constant time.
 
     Raises `ConflictError` if another fork has the name.
     """
@@ -220,10 +220,10 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
 def promote_fork(
     repository: Repository, draft: Draft, text: str
 ) -> tuple[Fork, Snapshot | None, Promoted]:
-    """Apply the changes of a fork to the present tree, and delete the fork.
+    """Apply the changes of a fork to the current tree, and delete the fork.
 
-    Returns the fork, the snapshot made before (None when the fork has no changes), and the result.
-    Raises `UnavailableError` if the tree it began with is incomplete here.
+    Returns the fork, the pre-promotion snapshot (None if the fork has no changes), and the result.
+    Raises `UnavailableError` if the fork's base tree is incomplete on this node.
     """
     fork = find_record(read_forks(draft.view, repository.read), text, "fork")
     if not repository.has_trees(fork.trees):
@@ -257,10 +257,10 @@ def not_replicated_error(what: str) -> UnavailableError:
 def find_version(
     repository: Repository, path: TreePath, version_id: str
 ) -> tuple[Version, Snapshot | None] | None:
-    """Find a version of a path by its id: in the present tree, in its past, or in a snapshot.
+    """Find a version of a path by id in the current tree, version history or snapshots.
 
-    Returns the version, and the latest snapshot that has it if the present tree has not; None when
-    there is no such version.
+    Returns the version and, if it was found only in snapshots, the latest snapshot that contains
+    it. Returns None if there is no such version.
     """
     with repository.view() as view:
         entry = view.entry(to_key(path))
@@ -281,11 +281,11 @@ def find_version(
 def commit(
     repository: Repository, operation: Callable[[Draft], T], by: Intent = OURS
 ) -> "Future[T]":
-    """Run an operation that may make snapshots or forks, in a commit of its own."""
+    """Run an operation that may create snapshots or forks, in a separate commit."""
 
     def report(future: "Future[T]") -> None:
         if future.exception() is not None:
-            # It may have called `keep_everything` for a record that was not written.
+            # The operation may have called `keep_everything` for a record that was not written.
             repository.recheck_trees()
 
     future = repository.commit(operation, by, alone=True)
@@ -322,9 +322,9 @@ def _save(repository: Repository, draft: Draft, record: Snapshot | Fork) -> None
 
 
 def scheduled_snapshot(repository: Repository, draft: Draft) -> Snapshot | None:
-    """Make a scheduled snapshot; None when nothing has changed since the latest one.
+    """Create a scheduled snapshot, or return None if nothing changed since the latest one.
 
-    Raises `DeniedError` if snapshots are switched off.
+    Raises `DeniedError` if snapshots are disabled.
     """
     known = read_snapshots(draft.view, repository.read)
     if known and matches_current_tree(repository, draft, known[-1]):
@@ -373,7 +373,7 @@ class KeptTree(NamedTuple):
 def kept_trees(repository: Repository) -> list[KeptTree]:
     """Return all trees of snapshots and forks.
 
-    Raises `CorruptError` if a record is damaged here, so its trees are unknown.
+    Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.
     """
     with repository.view() as view:
         found_snapshots, found_forks = read_every(view, repository.read)
@@ -389,8 +389,8 @@ def kept_trees(repository: Repository) -> list[KeptTree]:
 
 
 def kept_roots(repository: Repository) -> dict[bytes, str]:
-    """Return the names of all `kept_trees` by their roots.
+    """Return the names of all `kept_trees`, indexed by root.
 
-    Raises `CorruptError` if a record is damaged here, so its trees are unknown.
+    Raises `CorruptError` if a record is damaged on this node, because its trees are then unknown.
     """
     return {kept.root: kept.name for kept in kept_trees(repository)}

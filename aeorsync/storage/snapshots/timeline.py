@@ -31,15 +31,15 @@ class Timeline:
 
     when_ms: int
     present: list[PastVersion] = field(default_factory=list)  # the versions at that time
-    first_after: PastVersion | None = None  # the first one that arrived later
-    replaced: PastVersion | None = None  # the last one that was replaced by then
+    first_after: PastVersion | None = None  # the first version that arrived later
+    replaced: PastVersion | None = None  # the last version that was replaced by then
     deleted_ms: int = 0  # when the last deletion before then was made
-    ended_ms: int = 0  # when the last of the replaced versions ended, also after that time
+    ended_ms: int = 0  # when the last replaced version ended, even if after that time
     # The arrival of the last version whose successor was stamped by a clock that was behind.
     undated_ms: int = 0
 
     def add_current(self, one: PastVersion) -> None:
-        """Add a version that the path has now, after all past ones."""
+        """Add a current version of the path. Call this after adding all past versions."""
         if one.written > self.when_ms:
             self.add(one)
             return
@@ -64,7 +64,7 @@ class Timeline:
 
     @property
     def is_undated(self) -> bool:
-        """Whether the path was changed at an unknown time, which may be before or after."""
+        """Whether the path was changed at an unknown time, before or after `when_ms`."""
         known = [one.written for one in (*self.present, self.replaced) if one is not None]
         return self.undated_ms > max([self.deleted_ms, *known])
 
