@@ -226,15 +226,15 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
         if entry is not None and (seen := _to_fork_entry(entry)) is not None:
             entries[from_key(key[len(folder) + 1 :])] = seen
     kinds = {path: visible_versions(entry).winner.kind for path, entry in entries.items()}
-    left, private = paths_to_skip(
+    skipped, private = paths_to_skip(
         draft.view, {path: kinds[path] == Kind.DIRECTORY for path in kinds}
     )
     changed = [
         path
         for path, entry in entries.items()
-        if path not in left and _promote_one(draft, base, path, entry)
+        if path not in skipped and _promote_one(draft, base, path, entry)
     ]
-    for path in entries.keys() - left if private else ():
+    for path in entries.keys() - skipped if private else ():
         delete_record(draft, _path(fork, path))
     sights = [sight for path in changed if (sight := draft.live(path)) is not None]
     return Promoted(len(changed), sum(1 for sight in sights if sight.losers), private)
@@ -254,20 +254,20 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
     """
     before = base.entry(to_key(path))
     context = before.context if before is not None else ()
-    was = None if before is None else visible_versions(before)
-    edited = was.winner.content.hash if was is not None and was.is_live else b""
-    sight = visible_versions(entry)
-    if not sight.is_live:
-        if was is None or not was.is_live or draft.live(path) is None:
+    base_versions = None if before is None else visible_versions(before)
+    edited = base_versions.winner.content.hash if base_versions is not None and base_versions.is_live else b""
+    visible = visible_versions(entry)
+    if not visible.is_live:
+        if base_versions is None or not base_versions.is_live or draft.live(path) is None:
             return False
-        draft.write(path, state_of(was.winner, deleted=True, base=edited), context)
+        draft.write(path, state_of(base_versions.winner, deleted=True, base=edited), context)
         return True
     lives = filter(None, map(draft.live, ancestors(path)))
     above = next(lives, None)
     # If a file occupies a parent folder's path, both are kept, as when two nodes create them.
     if (above is None or above.winner.kind == Kind.DIRECTORY) and parent(path) != ROOT:
         make_folder(draft, parent(path))
-    sides = sorted((sight.winner, *sight.losers), key=lambda version: version.rank)
+    sides = sorted((visible.winner, *visible.losers), key=lambda version: version.rank)
     inherited = () if before is None else before.versions
     unseen = [old for old in inherited if any(_is_copy(side, old) for side in sides)]
     if unseen:
