@@ -84,8 +84,8 @@ def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
         found = read_snapshots(view, repository.read)
     after = [one for one in found if one.created_at >= when_ms]
     before = found[: len(found) - len(after)]
-    here = ((s for s in side if repository.has_trees(s.trees)) for side in (before[::-1], after))
-    return [first for side in here for first in islice(side, 1)]
+    local_state = ((s for s in side if repository.has_trees(s.trees)) for side in (before[::-1], after))
+    return [first for side in local_state for first in islice(side, 1)]
 
 
 def differences(
@@ -97,25 +97,25 @@ def differences(
 
     For ``around``, see `snapshots_around`.
     """
-    here = _read_subtree_state(view, path, when_ms, around)
-    place, there = path, here
+    local_state = _read_subtree_state(view, path, when_ms, around)
+    source_path, source_state = path, local_state
     for _ in range(_MAX_MOVES):
-        if place == ROOT or not there.was_empty:
+        if source_path == ROOT or not source_state.was_empty:
             break
-        origin = _origin(view, place, there)
+        origin = _origin(view, source_path, source_state)
         if origin is None:
-            place, there = path, here  # the path was created later
+            source_path, source_state = path, local_state  # the path was created later
             break
-        place, there = origin, _read_subtree_state(view, origin, when_ms, around)
-    states = there.states if place == path else _moved(view, place, there, path, here, access)
+        source_path, source_state = origin, _read_subtree_state(view, origin, when_ms, around)
+    states = source_state.states if source_path == path else _moved(view, source_path, source_state, path, local_state, access)
     found = []
     for key, state in sorted(states.items()):
         is_different = not state.is_known or not _are_same(state.was, state.now)
         if is_different and access.may(from_key(key), Op.READ):
             was_at = None if state.key == key else from_key(state.key)
             was, now = (next(iter(versions), None) for versions in (state.was, state.now))
-            facts = state.written, state.is_known, was_at, state.was[1:]
-            found.append(PathDifference(from_key(key), was, now, *facts))
+            details = state.written, state.is_known, was_at, state.was[1:]
+            found.append(PathDifference(from_key(key), was, now, *details))
     return found
 
 
@@ -147,25 +147,25 @@ class _SubtreeState:
 def _read_subtree_state(
     view: View, path: TreePath, when_ms: int, around: Sequence[Snapshot]
 ) -> _SubtreeState:
-    look = _SubtreeState()
+    subtree = _SubtreeState()
     undated: dict[bytes, Version] = {}
     trees = [view.at(*snapshot.trees) for snapshot in around]
     for key, entry, line in timelines(view, path, when_ms):
         state = _state(key, entry, line, trees)
         first = line.first_after
         if state.is_known and state.was == state.now and first is None:
-            look.was_empty &= not state.was
+            subtree.was_empty &= not state.was
             continue
-        look.states[key] = state
+        subtree.states[key] = state
         if not state.was and first is not None:
-            look.firsts[key] = first
+            subtree.firsts[key] = first
         elif _is_estimated(entry, line):
             undated[key] = entry.versions[0]
     for tree in trees[-1:] if around and around[-1].created_at >= when_ms else ():
-        look.states.update(_forgotten(view, tree, path, when_ms))
-    _find_moved(view, look, undated, when_ms)
-    look.was_empty &= all(not one.was and one.is_known for one in look.states.values())
-    return look
+        subtree.states.update(_forgotten(view, tree, path, when_ms))
+    _find_moved(view, subtree, undated, when_ms)
+    subtree.was_empty &= all(not one.was and one.is_known for one in subtree.states.values())
+    return subtree
 
 
 def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _State:
@@ -230,7 +230,7 @@ def _forgotten(
 
 
 def _find_moved(
-    view: View, look: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int
+    view: View, subtree: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int
 ) -> None:
     """Detect files that were moved by older nodes, which do not record arrivals.
 
@@ -239,18 +239,18 @@ def _find_moved(
     """
     for key, came in arrivals(view, deleted).items():
         if came > when_ms:
-            look.states[key] = _State(key, (), ())
-            look.firsts[key] = PastVersion(deleted[key], deleted[key].updated, "deleted", came)
-    unsure = {key: first for key, first in look.firsts.items() if not look.states[key].is_known}
+            subtree.states[key] = _State(key, (), ())
+            subtree.firsts[key] = PastVersion(deleted[key], deleted[key].updated, "deleted", came)
+    unsure = {key: first for key, first in subtree.firsts.items() if not subtree.states[key].is_known}
     deletions = _deletions_of(view, unsure.values())
     for key, first in unsure.items():
         if any(origins(key, first, deletions)):
-            look.states[key] = look.states[key]._replace(is_known=True)
+            subtree.states[key] = subtree.states[key]._replace(is_known=True)
 
 
-def _origin(view: View, path: TreePath, look: _SubtreeState) -> TreePath | None:
+def _origin(view: View, path: TreePath, subtree: _SubtreeState) -> TreePath | None:
     """Return the previous path of a moved folder or file, or None if there is none."""
-    some = dict(islice(look.firsts.items(), _SAMPLE))
+    some = dict(islice(subtree.firsts.items(), _SAMPLE))
     deletions = _deletions_of(view, some.values())
     for key, first in some.items():
         inside = key[len(to_key(path)) :]
@@ -263,17 +263,17 @@ def _origin(view: View, path: TreePath, look: _SubtreeState) -> TreePath | None:
 
 def _moved(
     view: View,
-    place: TreePath,
-    there: _SubtreeState,
+    source_path: TreePath,
+    source_state: _SubtreeState,
     path: TreePath,
-    here: _SubtreeState,
+    local_state: _SubtreeState,
     access: Access,
 ) -> dict[bytes, _State]:
     """Return the past states of a move's source, mapped to its destination ``path``."""
-    old, new = to_key(place), to_key(path)
-    states = dict(here.states)
-    is_gone = not view.is_folder(place)
-    for key, state in there.states.items():
+    old, new = to_key(source_path), to_key(path)
+    states = dict(local_state.states)
+    is_gone = not view.is_folder(source_path)
+    for key, state in source_state.states.items():
         target = new + key[len(old) :]
         now = states.get(target)
         # If the old folder still exists, an unrelated file may have been deleted from it.
