@@ -381,9 +381,9 @@ def kept_trees(repository: Repository) -> list[KeptTree]:
     named += [(one, f"snapshot {one.name}") for one in found_snapshots]
     named += [(one, f"base of fork {one.name}") for one in found_forks]
     return [
-        KeptTree(root, name, is_grave, one.node)
+        KeptTree(root, name, is_tombstone_tree, one.node)
         for one, name in named
-        for root, is_grave in zip(one.trees, (False, True), strict=True)
+        for root, is_tombstone_tree in zip(one.trees, (False, True), strict=True)
         if root != EMPTY
     ]
 
