@@ -150,12 +150,12 @@ class Collector:
         if not self._turn.acquire(blocking=False):
             raise BusyError("a garbage collection is under way; wait until it has ended")
         try:
-            now_ms, room = self._wall.now_ms(), self._repository.store.room
+            now_ms, disk_space = self._wall.now_ms(), self._repository.store.room
             is_limited = self._repository.placement.is_limited
             before, garbage = now_ms - GRACE_MS, PACK_GARBAGE
-            if deleted or room.is_short:
+            if deleted or disk_space.is_short:
                 garbage = SHORT_GARBAGE
-            if room.is_short or (deleted and not is_limited):
+            if disk_space.is_short or (deleted and not is_limited):
                 # Uploads that began before this process started cannot still be in progress.
                 ran_ms = int((self._wall.monotonic() - self._made_s) * 1000)
                 before = now_ms - min(SHORT_MS, ran_ms)
@@ -168,13 +168,13 @@ class Collector:
             plan = NO_EVICTION
             if since != NEVER_MS:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
-            terms = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
-            run = _Run(self._repository, terms, self._is_stopped, progress, check, self._give_up)
+            criteria = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
+            run = _Run(self._repository, criteria, self._is_stopped, progress, check, self._give_up)
             if dry_run:
                 return run.dry_run_report()
             kept = KeptSince(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
             record_cutoffs(self._repository, kept)
-            room.is_pressed = False
+            disk_space.is_pressed = False
             try:
                 found = run.collect()
             finally:
