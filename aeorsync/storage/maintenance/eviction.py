@@ -110,9 +110,9 @@ def plan_eviction(
 
     Raises `CorruptError` if the current tree is damaged.
     """
-    room = repository.store.room
-    total, held = room.total(), repository.store.sizes().chunk_bytes
-    lacking = total // _FREE_PART - room.spare() if room.is_short else 0
+    disk_space = repository.store.room
+    total, held = disk_space.total(), repository.store.sizes().chunk_bytes
+    lacking = total // _FREE_PART - disk_space.spare() if disk_space.is_short else 0
     if held <= total // PART and lacking <= 0:
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.
@@ -244,8 +244,8 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
 def describe(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
-    room = repository.store.room
-    is_full = room.spare() < room.total() // _FREE_PART
+    disk_space = repository.store.room
+    is_full = disk_space.spare() < disk_space.total() // _FREE_PART
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of "
