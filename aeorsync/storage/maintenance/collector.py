@@ -169,7 +169,9 @@ class Collector:
             if since != NEVER_MS:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
             criteria = _GarbageCriteria(before, garbage, since, plan, released, backup_days)
-            run = _Run(self._repository, criteria, self._is_stopped, progress, check, self._give_up)
+            run = _CollectionRun(
+                self._repository, criteria, self._is_stopped, progress, check, self._give_up
+            )
             if dry_run:
                 return run.dry_run_report()
             kept = KeptSince(min(since, now_ms), min(max(since, plan.replaced_since), now_ms))
@@ -199,7 +201,7 @@ class _GarbageCriteria:
 
 
 @dataclass(slots=True)
-class _Run:
+class _CollectionRun:
     """One garbage collection. It ends early if ``stopped`` is set or ``check`` raises."""
 
     repository: Repository

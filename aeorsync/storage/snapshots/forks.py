@@ -255,7 +255,11 @@ def _promote_one(draft: Draft, base: View, path: TreePath, entry: Entry) -> bool
     before = base.entry(to_key(path))
     context = before.context if before is not None else ()
     base_versions = None if before is None else visible_versions(before)
-    edited = base_versions.winner.content.hash if base_versions is not None and base_versions.is_live else b""
+    edited = (
+        base_versions.winner.content.hash
+        if base_versions is not None and base_versions.is_live
+        else b""
+    )
     visible = visible_versions(entry)
     if not visible.is_live:
         if base_versions is None or not base_versions.is_live or draft.live(path) is None:

@@ -84,7 +84,9 @@ def snapshots_around(repository: Repository, when_ms: int) -> list[Snapshot]:
         found = read_snapshots(view, repository.read)
     after = [one for one in found if one.created_at >= when_ms]
     before = found[: len(found) - len(after)]
-    local_state = ((s for s in side if repository.has_trees(s.trees)) for side in (before[::-1], after))
+    local_state = (
+        (s for s in side if repository.has_trees(s.trees)) for side in (before[::-1], after)
+    )
     return [first for side in local_state for first in islice(side, 1)]
 
 
@@ -107,7 +109,11 @@ def differences(
             source_path, source_state = path, local_state  # the path was created later
             break
         source_path, source_state = origin, _read_subtree_state(view, origin, when_ms, around)
-    states = source_state.states if source_path == path else _moved(view, source_path, source_state, path, local_state, access)
+    states = (
+        source_state.states
+        if source_path == path
+        else _moved(view, source_path, source_state, path, local_state, access)
+    )
     found = []
     for key, state in sorted(states.items()):
         is_different = not state.is_known or not _are_same(state.was, state.now)
@@ -241,7 +247,9 @@ def _find_moved(
         if came > when_ms:
             subtree.states[key] = _State(key, (), ())
             subtree.firsts[key] = PastVersion(deleted[key], deleted[key].updated, "deleted", came)
-    unsure = {key: first for key, first in subtree.firsts.items() if not subtree.states[key].is_known}
+    unsure = {
+        key: first for key, first in subtree.firsts.items() if not subtree.states[key].is_known
+    }
     deletions = _deletions_of(view, unsure.values())
     for key, first in unsure.items():
         if any(origins(key, first, deletions)):
