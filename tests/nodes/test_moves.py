@@ -17,7 +17,7 @@ from tests.support.ports import NOBODY, free_port
 
 
 def is_linked(*nodes: NodeProcess) -> bool:
-    """Whether each has an active link to each other one, where that is now, and no more."""
+    """Whether each node is connected to exactly the others, at their current addresses."""
     return all(
         {
             (peer["node_id"], peer["address"].replace("localhost", "127.0.0.1"), peer["state"])

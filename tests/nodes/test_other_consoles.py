@@ -1,4 +1,4 @@
-"""Consoles and programs that were written for other servers see and steer real nodes."""
+"""Consoles and programs written for other servers can monitor and control real nodes."""
 
 import os
 from pathlib import Path
@@ -89,7 +89,7 @@ def test_a_dashboard_gets_the_facts(nodes: Pair) -> None:
     assert (peer["address"].endswith(f":{b.port}"), peer["reachable"]) == (True, True)
 
 
-# The clustering operations of Harper
+# Harper's clustering operations
 
 
 def operate(node: NodeProcess, operation: str, **fields: Any) -> httpx.Response:
@@ -109,7 +109,7 @@ def host(node: NodeProcess) -> str:
 
 
 def let_in(node: NodeProcess, password: str | None = None) -> dict[str, Any]:
-    """What the documentation of Harper shows, for another host."""
+    """Return the connection fields that Harper's documentation shows for another host."""
     login = {"username": "admin", "password": password or node.key}
     return {"hostname": host(node), "verify_tls": False, "authorization": login}
 
@@ -168,11 +168,11 @@ def test_a_cluster_is_built_and_taken_apart(tmp_path: Path) -> None:
         assert reply == {"message": "Cluster successfully configured."}
         await_links(c)
         wait_until(lambda: c.paths() == {"/a", "/b"})
-        # A node may have heard by now under which name another one calls itself.
+        # By now a node may have learned the host name that its peer advertises, so compare ports.
         routes = done(a, "cluster_get_routes")
         assert [route["port"] for route in routes] == [b.port, c.port]
 
-        # Only what is written there comes from now on, and nothing goes there.
+        # From now on the node only receives changes from that peer, and sends none to it.
         wish = {"database": "dev", "table": "docs", "subscribe": True, "publish": False}
         reply = done(a, "update_node", hostname=host(c), subscriptions=[wish])
         assert reply == {"message": f"Successfully updated '{host(c)}'"}

@@ -1,4 +1,4 @@
-"""Two real nodes stay equal, keep conflicts, and know who wrote what."""
+"""Two real nodes stay in sync, preserve conflicts, and record the author of each version."""
 
 import json
 import os
@@ -131,12 +131,12 @@ def test_scattered_edits_of_a_large_file_move_a_hundredth_of_their_chunks(tmp_pa
 
 
 def key(node: NodeProcess, label: str) -> str:
-    """A key for everything, called so."""
+    """Create an unrestricted key with this label."""
     return str(node.post("/auth/keys", label=label)["key"])
 
 
 def author(node: NodeProcess, path: str) -> str | None:
-    """The label of the key that wrote what readers see."""
+    """Return the label of the key that wrote the current version."""
     rows = node.ask("GET", f"/versions/history{path}").json().get("history")
     return rows[0]["author"]["label"] if rows else None
 
@@ -148,7 +148,7 @@ def test_who_wrote_a_file_is_known_on_every_node(nodes: Pair) -> None:
         wait_until(lambda: author(b, "/x/plan") == "ada")
         said = b.get("/versions/history/x/plan")["history"][0]["author"]
         assert said["username"] == "root"
-        # The same bytes from somebody else are no new version, and Ada's stay Ada's.
+        # The same bytes from another user create no new version, so Ada remains the author.
         again = bob.put("/files/x/plan", content=b"one").raise_for_status()
         assert again.headers["etag"] == first.headers["etag"]
         assert author(a, "/x/plan") == "ada"

@@ -1,8 +1,8 @@
-"""Each example of ``docs/protocol/`` does what the page shows.
+"""Each example in ``docs/protocol/`` prints what its page shows.
 
-The examples of a page run in their order, on nodes of their own. In the output that a page shows,
-``…`` stands for any text. An id, hash or time stands for the one that this run gives in its place,
-and later commands use that.
+The examples of a page run in order, on nodes started for that page. In the output on a page, ``…``
+matches any text. An id, hash or time on the page matches the actual value from this run, and later
+commands use the actual value.
 """
 
 import os
@@ -26,7 +26,7 @@ LISTENING = 3
 
 
 def examples(text: str) -> Iterator[tuple[str, str]]:
-    """Yield each command and what it is shown to print."""
+    """Yield each command with its documented output."""
     for block in re.findall(r"(?:^    .*\n)+", text, re.MULTILINE):
         for part in re.split(r"^    \$ ", block, flags=re.MULTILINE)[1:]:
             lines = re.sub("^    ", "", part, flags=re.MULTILINE).splitlines()
@@ -42,7 +42,7 @@ def is_whole(command: str) -> bool:
 
 
 class Shell:
-    """Runs commands of a page, and compares their output."""
+    """Runs the commands of a page and compares their output with the page."""
 
     def __init__(self, folder: Path, variables: dict[str, str]) -> None:
         self.folder = folder
@@ -50,7 +50,7 @@ class Shell:
         self.names: dict[str, str] = {}
 
     def check(self, command: str, shown: str) -> str | None:
-        """Return the output of a command, or None if it is the one shown; reads are retried."""
+        """Return None if a command prints ``shown``, else its output. Reads are retried."""
         typed = re.sub(NAME, lambda found: self.names.get(found[0], found[0]), command)
         end = time.monotonic() + PATIENCE
         while True:
@@ -70,7 +70,7 @@ class Shell:
         return done.stdout.decode(errors="replace")
 
     def matches(self, shown: str, printed: str) -> bool:
-        """Compare an output with the one shown, and remember the names of this run."""
+        """Compare actual with documented output, and record the ids of this run."""
         wanted = ""
         new: list[str] = []
         for part in re.split(rf"(…|{NAME})", shown):
@@ -89,7 +89,7 @@ class Shell:
 
 
 def joined(text: str) -> str:
-    """Return a text without the ends of its lines: pages break long ones."""
+    """Remove line breaks, because the pages wrap long lines."""
     return re.sub(r"\r?\n", "", text)
 
 

@@ -1,4 +1,4 @@
-"""A node behind nginx, HAProxy and Caddy as the docs set them up, and forward proxies."""
+"""A node behind nginx, HAProxy and Caddy configured as documented, and forward proxies."""
 
 import http.client
 import http.server
@@ -72,7 +72,7 @@ class Place:
         return httpx.Client(base_url=self.url, headers=key, timeout=30, transport=way)
 
     def run(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
-        """A command of ours that talks to the proxy."""
+        """Run an aeorsync command against the proxy."""
         known = {
             "AEORSYNC_KEY": self.node.key or "",
             "AEORSYNC_CLUSTER_CA": str(self.authority.file),
@@ -103,7 +103,7 @@ def place(request: pytest.FixtureRequest, folder: Path, node: NodeProcess) -> It
 
 
 def ask(connection: http.client.HTTPConnection, path: str, key: str | None) -> tuple[int, Any]:
-    """What storing a file at a path is answered with, the path as it is."""
+    """PUT a file without normalizing its path, and return the status and the path or error."""
     connection.request("PUT", path, b"x", {"Authorization": f"Bearer {key}"})
     reply = connection.getresponse()
     said = json.loads(reply.read())
@@ -129,7 +129,7 @@ def test_a_file_of_many_megabytes_goes_both_ways(place: Place) -> None:
 
 
 def test_who_sends_much_with_a_wrong_key_is_told_so(place: Place) -> None:
-    # Simple clients look for the answer once all is sent, and want the connection closed.
+    # Simple clients read the response only after sending the body, and request Connection: close.
     client = http.client.HTTPSConnection(place.url.removeprefix("https://"), context=place.trust)
     client.request("PUT", "/files/large", bytes(20_000_000), {"Connection": "close"})
     refusal = client.getresponse()
@@ -196,7 +196,7 @@ def test_a_folder_is_kept_equal_through_a_proxy(place: Place, tmp_path: Path) ->
 
 
 class _Starting(http.server.BaseHTTPRequestHandler):
-    """What a node answers while it starts."""
+    """Responds like a node that is still starting."""
 
     def do_GET(self) -> None:
         self.send_response(503)
@@ -268,7 +268,7 @@ def test_a_proxy_that_keeps_answers_gives_nobody_what_another_one_got(
 
 
 BEHIND = "127.0.0.9"
-"""Where nobody listens; the proxy leads from there to this machine's usual address."""
+"""An address with no listener. The proxy forwards it to the usual loopback address."""
 
 
 def test_plain_requests_pass_through_a_proxy_with_its_login(

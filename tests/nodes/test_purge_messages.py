@@ -1,4 +1,4 @@
-"""What ``purge`` and a fresh start say is true, and the commands that they recommend work."""
+"""Messages from ``purge`` and a fresh sync are true, and their recommended commands work."""
 
 import shlex
 import shutil
@@ -40,7 +40,7 @@ def sync(run, node, client, top, monkeypatch):
 
 
 def recommended(said: str | bytes, verb: str) -> list[str]:
-    """The arguments of the last such command in a message."""
+    """Return the arguments of the last ``aeorsync VERB`` command in a message."""
     text = said if isinstance(said, str) else said.decode()
     return [verb, *shlex.split(text.rpartition(f"aeorsync {verb} ")[2].splitlines()[0])]
 

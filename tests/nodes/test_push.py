@@ -1,4 +1,4 @@
-"""A node that nobody can reach is a full peer: it pushes what it has, and pulls the rest."""
+"""A node that accepts no connections is still a full peer: it pushes and pulls changes."""
 
 import os
 from collections.abc import Iterator
@@ -33,7 +33,7 @@ def test_what_is_written_behind_the_wall_gets_out_and_the_reverse(nodes: Pair) -
     assert state_of(a)["state"] == "disconnected"
     wait_until(lambda: state_of(b)["last_push_at"] is not None)
     assert state_of(b)["push_error"] is None
-    # What is kept in step by pushes is in step, though no link leads there.
+    # A peer that is kept current by pushes counts as in sync, although it is unreachable.
     assert state_of(a)["last_offer_at"] is not None
     assert state_of(a)["behind_since"] is None
 
@@ -65,7 +65,7 @@ def test_kills_on_the_way_leave_nothing_half_and_the_next_push_resumes(tmp_path:
         wait_until(lambda: state_of(b)["last_push_at"] is not None)
         b.change(a, bandwidth_limit=4000)
         b.put("/big", body)
-        # The one that pushes goes first, then the one it pushes to.
+        # Kill the sender first, then the receiver.
         for victim, size in ((b, 2_000_000), (a, 8_000_000)):
             wait_until(partial(has_packed, a, size))
             victim.kill()
@@ -77,7 +77,7 @@ def test_kills_on_the_way_leave_nothing_half_and_the_next_push_resumes(tmp_path:
         b.change(a, bandwidth_limit=0)
         wait_until(lambda: a.read("/big") == body)
         settle(a, b)
-        # Only what was on the way when the receiver was killed came twice.
+        # Only the data in flight when the receiver was killed was sent twice.
         assert packed(a) < left + 1.02 * len(body)
 
 

@@ -1,4 +1,4 @@
-"""Real nodes whose data folder, or a part of it, is put back to a backup while others went on."""
+"""Nodes whose data folder, or part of it, is restored from a backup while peers continue."""
 
 import os
 import shutil
@@ -25,7 +25,7 @@ def test_a_node_put_back_gets_what_it_forgot_and_gives_what_it_wrote_since(tmp_p
         await_links(a, b)
         settle(a, b)
         put_back(a, copy)
-        # At once, under numbers that it may have given out before.
+        # Write immediately, with counters that the node may already have used before the restore.
         a.put("/again", b"a")
         await_links(a, b)
         settle(a, b)
@@ -35,14 +35,17 @@ def test_a_node_put_back_gets_what_it_forgot_and_gives_what_it_wrote_since(tmp_p
             assert node.get("/sync/conflicts")["items"] == []
 
 
-# Copies that are older than deletions are remembered
+# Backups that are older than the tombstone retention
 
 SHORT = (*SOON, "--grave-retention", "3s")
 
 
 @contextmanager
 def put_back_late(folder: Path) -> Iterator[Pair]:
-    """Two nodes; the second has files that both had deleted and forgotten since its copy."""
+    """Start two nodes, and restore the second from a backup with long-deleted files.
+
+    Both nodes deleted these files after the backup, and their tombstones have expired.
+    """
     with pair(folder, *SHORT) as (a, b):
         for path in ("/gone", "/docs/gone", "/kept"):
             a.put(path)
@@ -65,7 +68,7 @@ def test_a_copy_from_before_what_was_forgotten_waits_for_a_person(tmp_path: Path
     with put_back_late(tmp_path) as (a, b):
         wait_until(lambda: absence(b).get("files") == 2)
         assert absence(b)["examples"] == ["/docs/gone", "/gone"]
-        # It serves, and takes what is written, but exchanges nothing, however it is asked.
+        # The node serves reads and accepts writes, but does not sync, even when forced.
         assert b.read("/gone") == b"/gone"
         b.put("/written", b"w")
         b.post("/sync/trigger?force_activate=true")
@@ -76,14 +79,14 @@ def test_a_copy_from_before_what_was_forgotten_waits_for_a_person(tmp_path: Path
         assert "a person has to decide" in b.log
         assert a.paths() == {"/kept", "/since"}
         assert b.paths() == {"/gone", "/docs/gone", "/kept", "/written"}
-        # A start changes nothing of that.
+        # A restart does not change that.
         b.restart()
         wait_until(lambda: absence(b).get("files") == 2)
         b.put("/gone", b"edited")
         reply = b.ask("POST", "/sync/absence", json={"files": "delete"})
         assert reply.json() == {"deleted": 1}
         assert b.ask("POST", "/sync/absence", json={"files": "delete"}).status_code == 409
-        # What somebody edited meanwhile is their work.
+        # A file that was edited in the meantime is new work, and is kept.
         whole = {"/kept", "/since", "/written", "/gone"}
         wait_until(lambda: a.paths() == b.paths() == whole)
         b.post("/files/restore", path="/docs/gone")
@@ -105,7 +108,7 @@ def test_a_new_node_need_not_wait_for_one_that_was_alone_for_long(tmp_path: Path
         a.stop()
         time.sleep(3)
         a.start()
-        a.post("/sync/absence", files="keep")  # the other one is gone for good
+        a.post("/sync/absence", files="keep")  # the other node is gone permanently
         with a.admit(tmp_path / "new", *SHORT) as new:
             assert "alone for a long time" not in new.log
             wait_until(lambda: new.read("/kept"))
@@ -121,7 +124,7 @@ def test_a_copy_that_ran_alone_while_the_others_forgot_asks_too(tmp_path: Path) 
         wait_until(lambda: not a.get("/files/deleted")["items"])
         a.stop()
         put_back(b, copy)
-        b.post("/sync/absence", files="keep")  # nobody seems to be left
+        b.post("/sync/absence", files="keep")  # no other node seems to be left
         a.start()
         wait_until(lambda: absence(b).get("files") == 1 or a.paths())
         assert a.paths() == set()
@@ -191,7 +194,7 @@ def test_a_node_whose_folder_goes_while_it_runs_takes_nothing_more(
         assert node.stop() == 0
 
 
-# Packs and a database of two days
+# Packs and a database from different points in time
 
 
 FILES = {f"/data/{number}": os.urandom(30_000) for number in range(8)}
@@ -213,7 +216,7 @@ def has_files(node: NodeProcess) -> bool:
 
 
 def leave(node: NodeProcess) -> None:
-    """Let a node hand everything over, and switch it off."""
+    """Make a node hand over all its data, then kill it."""
     await_links(node)
     node.told("PUT", "/sync/leaving")
     wait_until(lambda: node.get("/sync/leaving")["done"])

@@ -21,14 +21,14 @@ from tests.support.ports import NOBODY
 
 @pytest.fixture
 def environment(tmp_path: Path) -> dict[str, str]:
-    """A command that names no server reaches none, and no command is wrapped."""
+    """An environment with no reachable default server, wide enough that no command wraps."""
     home = {"HOME": str(tmp_path), "XDG_CONFIG_HOME": str(tmp_path / "config")}
     return {**home, "AEORSYNC_URL": NOBODY, "COLUMNS": "1000", "NO_COLOR": "1"}
 
 
 @pytest.fixture
 def two(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
-    """Two nodes for one test; commands have their root key."""
+    """Two nodes for one test. Commands use their root key."""
     with pair(tmp_path, *SOON) as made:
         monkeypatch.setenv("AEORSYNC_KEY", made[0].key or "")
         yield made
@@ -167,7 +167,7 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
 def test_a_copy_of_a_running_node_becomes_a_node_of_its_own_as_recommended(
     run: Run, tmp_path: Path
 ) -> None:
-    # The first node does not wait a minute before it takes a second process for a copy.
+    # Stop the first node from waiting a minute before it treats a second process as a copy.
     patch = "from aeorsync.cluster.members import roster\nroster.TWIN_S = -1\n"
     (tmp_path / "sitecustomize.py").write_text(patch)
     with (

@@ -26,7 +26,7 @@ def advice(done: Done, name: str, **values: object) -> list[str]:
 
 @pytest.fixture
 def there(run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
-    """The option that names the node; a command without it goes to another server."""
+    """The option that selects the node. A command without it targets another server."""
     assert run
     monkeypatch.setenv("AEORSYNC_URL", NOBODY)
     return "--url", node.url

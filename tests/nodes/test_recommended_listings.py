@@ -1,4 +1,4 @@
-"""Every command that a message or a help text recommends for looking at something works."""
+"""Every read-only command that a message or a help text recommends works."""
 
 import re
 import shlex
@@ -47,7 +47,7 @@ EXPECTED = {
     "tree": "cat.jpg",
     "users list": "ada",
 }
-"""Part of the output of a command; any other command has to print something."""
+"""Expected part of each command's output. Any other command only has to print something."""
 ARGUMENT = {
     "cat": FILES[2],
     "hash": "cat.jpg",
@@ -55,7 +55,7 @@ ARGUMENT = {
     "private path": "/diary/monday",
     "search": "report",
 }
-"""What a command that is mentioned without its required argument gets, if not `PLAN`."""
+"""The argument for a command that is mentioned without its required one. Default: `PLAN`."""
 
 
 def name_of(line: str) -> str | None:
@@ -79,7 +79,7 @@ def arguments(line: str, name: str, node: NodeProcess, moment: str) -> list[str]
 
 @pytest.fixture
 def moment(run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    """A time at which the server had what the examples name."""
+    """Create the files that the examples use, and return a time at which they existed."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("AEORSYNC_PASSPHRASE", "sesame")
     with Client(node.url, node.key) as client:

@@ -148,7 +148,7 @@ def test_encrypted_files_that_the_server_dropped_are_put_back(
 
 
 def refusal(node: NodeProcess) -> str:
-    """Return the error with which a node refuses to start."""
+    """Return the error of a node that refuses to start."""
     node.log_file.unlink()
     with pytest.raises(NodeFailedError) as caught:
         node.start()

@@ -40,7 +40,7 @@ Start = Callable[..., Started]
 
 @pytest.fixture
 def start(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """Starts a node for a user who has no login; only its address comes from the environment."""
+    """Starts a node for a user with no login. Only its address comes from the environment."""
     assert run
     monkeypatch.delenv("AEORSYNC_KEY")
     monkeypatch.delenv("AEORSYNC_URL")

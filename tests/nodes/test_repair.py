@@ -1,4 +1,4 @@
-"""Two real nodes become equal again, whatever happened to one of them, and share sound bytes."""
+"""Two real nodes converge after either loses data, and repair each other's chunks."""
 
 import os
 from collections.abc import Iterator
@@ -34,7 +34,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 @pytest.fixture(autouse=True)
 def both(nodes: Pair) -> None:
-    """Each test begins with two nodes that run, are linked and equal."""
+    """Start each test with two nodes that are running, connected and in sync."""
     for node in nodes:
         if node.process.poll() is not None:
             node.start()
@@ -48,7 +48,7 @@ def repair(node: NodeProcess, query: str = "") -> dict[str, Any]:
 
 
 def lose(node: NodeProcess, *paths: str) -> None:
-    """Take entries out of the database of a node that is stopped: no deletion, no feed row."""
+    """Remove entries from a stopped node's database, leaving no tombstone and no feed row."""
     store = EmbeddedStore(node.data, first_head(1))
     head = store.head()
     edits: dict[bytes, bytes | None] = {to_key(parse(path)): None for path in paths}
@@ -59,7 +59,7 @@ def lose(node: NodeProcess, *paths: str) -> None:
 
 
 def damage(node: NodeProcess, content: bytes) -> None:
-    """Change one byte of a file where the node keeps it."""
+    """Corrupt one byte of a file in the node's packs."""
     for pack in (node.data / "packs").glob("*.pack"):
         at = pack.read_bytes().find(content)
         if at >= 0:

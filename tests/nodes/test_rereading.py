@@ -1,4 +1,4 @@
-"""SIGHUP: what rotates logs and renews certificates sends it, and a terminal that is closed."""
+"""Reloading on SIGHUP, as sent by log rotation, certificate renewal or a closed terminal."""
 
 import os
 import pty
@@ -56,7 +56,7 @@ def test_settings_are_read_again_and_nobody_is_turned_away(tmp_path: Path) -> No
         wait_until(lambda: "settings not taken" in node.log)
         assert allowed(node) == ORIGIN
 
-        # These are good to read, but a node cannot run with them.
+        # These settings parse, but a node cannot run with them.
         (tmp_path / "identity").write_text("garbage")
         config.write_text(f'[auth]\nmode = "file://{tmp_path}/identity"\n')
         node.process.send_signal(signal.SIGHUP)

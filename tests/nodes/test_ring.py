@@ -1,8 +1,8 @@
-"""Five nodes in a ring, with everything that can go wrong: in the end they are equal.
+"""Five nodes in a ring converge despite kills, broken connections and clock skew.
 
-Each writer adds its own marks to sets that all writers share: it reads every version there is,
-adds one mark to their union, and writes that with the base it read. A mark that was acknowledged
-and is in no version in the end was lost.
+Each writer adds its own marks to sets that all writers share. It reads all versions, adds one mark
+to their union, and writes the result with the base it read. An acknowledged mark that is in no
+version at the end has been lost.
 """
 
 import json
@@ -24,7 +24,7 @@ NODES = 5
 SETS = 4
 CHAOS_S = 5.0
 SKEWS_S = (0, 8, 0, 20, -20)
-"""Of each node's clock: two neighbours are too far apart to talk, and the way round is open."""
+"""Clock skew per node. Two neighbours differ too much to sync, but the long way round works."""
 
 
 class Writer(threading.Thread):
@@ -48,7 +48,7 @@ class Writer(threading.Thread):
                     client.timeout = httpx.Timeout(10)
                     self._add_mark(client, f"/set{source.randrange(SETS)}", count)
                     self._write_file(client, count, source)
-                # Who writes all the time leaves nothing of the machine to those who synchronise.
+                # Without a pause, the writers would leave no processor time for replication.
                 time.sleep(0.3)
             except httpx.HTTPError:
                 time.sleep(0.05)
@@ -67,14 +67,14 @@ class Writer(threading.Thread):
         if client.put(path, content=body).status_code == 201:
             self.files[path] = body
         if source.random() < 0.3:
-            # Unanswered, it may have happened or not; nothing is expected of it then.
+            # If no response arrives, the outcome is unknown and nothing is expected of this path.
             self.files.pop(path, None)
             if client.delete(path).status_code == 200:
                 self.files[path] = None
 
 
 def ask(client: httpx.Client, url: str) -> httpx.Response | None:
-    """What is there; None for nothing."""
+    """Return the response to a GET, or None for a 404."""
     answer = client.get(url)
     return None if answer.status_code == 404 else answer.raise_for_status()
 
@@ -100,7 +100,7 @@ def read_set(client: httpx.Client, path: str) -> tuple[set[str], str]:
 
 
 class Ring:
-    """Five nodes, each linked to both neighbours through relays of its own."""
+    """Five nodes, each connected to both neighbours through its own relays."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         ports = [free_port() for _ in range(NODES)]
@@ -112,7 +112,7 @@ class Ring:
         self.nodes: list[NodeProcess] = []
         for here in range(NODES):
             peers = [relay.url for (near, _), relay in self.relays.items() if near == here]
-            # One identity file makes them one cluster without anybody joining anybody.
+            # A shared identity file makes them one cluster without a join.
             flags = ["--auth", f"file://{folder / 'identity'}", "--peers", ",".join(peers)]
             flags += ["--sync-interval", "2"]
             node = NodeProcess(
@@ -122,7 +122,7 @@ class Ring:
             node.key = node.key or self.nodes[0].key
 
     def harm(self, source: random.Random) -> None:
-        """Do one bad thing, or mend one."""
+        """Inject one random fault, or repair one."""
         relay = source.choice(list(self.relays.values()))
         match source.randrange(6):
             case 0 | 1:
@@ -137,13 +137,13 @@ class Ring:
                 node.start()
 
     def mend(self) -> None:
-        """Undo all that was done to the wires."""
+        """Restore all connections."""
         for relay in self.relays.values():
-            relay.cut()  # what was stalled has been waited for long enough
+            relay.cut()  # drop stalled connections instead of waiting for their timeouts
             relay.mend()
 
     def is_equal(self) -> bool:
-        """Whether all nodes have one root."""
+        """Whether all nodes have the same root hash."""
         return len({root_of(node) for node in self.nodes}) == 1
 
 
@@ -187,7 +187,7 @@ def check_marks(node: NodeProcess, writers: list[Writer]) -> None:
 
 
 def check_files(node: NodeProcess, writer: Writer) -> None:
-    """Every file that was acknowledged is there, and nothing that was deleted."""
+    """Check that every acknowledged file exists and that no deleted file does."""
     for url, body in writer.files.items():
         answer = node.ask("GET", url)
         assert (None if answer.status_code == 404 else answer.content) == body, url

@@ -1,4 +1,4 @@
-"""Nodes search together, and live queries tell each change once, whatever breaks meanwhile."""
+"""Cluster-wide search, and live queries that report each change once despite failures."""
 
 import threading
 from collections import Counter
@@ -104,7 +104,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProcess
 
 
 class Listener(threading.Thread):
-    """Hears what changes about a query, for as long as a test wants."""
+    """A thread that records the changes of a live query until the test stops it."""
 
     def __init__(self, url: str, key: str | None, path: str) -> None:
         super().__init__(daemon=True)
@@ -144,7 +144,7 @@ class Listener(threading.Thread):
         return self.items.keys() == paths
 
     def told(self) -> Counter[tuple[str, str]]:
-        """How often each change was told."""
+        """Count how often each change was reported."""
         return Counter(
             (change.kind, change.entry.path) for change in list(self.changes) if change.entry
         )
@@ -196,7 +196,7 @@ def test_a_killed_node_costs_no_change(three: list[NodeProcess]) -> None:
     names = {f"/killed/{at}" for at in range(15)}
     wait_until(partial(listener.has, names))
     assert listener.told() == Counter(("enter", name) for name in names)
-    # Now the node that tells it. It forgets what its clients have, and says so if it matters.
+    # Now kill the node that serves the query. It loses its client state and may send a reset.
     a.kill()
     write(c, ["/killed/new", "/killed/0"], b"changed")
     a.start()

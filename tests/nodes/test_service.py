@@ -1,4 +1,4 @@
-"""The delivered systemd units let through what the programs need."""
+"""The bundled systemd units permit everything that the programs need."""
 
 import os
 import subprocess
@@ -40,7 +40,7 @@ class Service(NodeProcess):
 
 
 def under(unit: Path, state: Path) -> list[str]:
-    """The beginning of an aeorsync command that obeys the rules of a unit."""
+    """Return the prefix that runs an aeorsync command under the restrictions of a unit."""
     rules = [sys.executable, "-m", "tests.support.unit_rules", str(unit), str(state)]
     return ["unshare", "--mount", *rules, sys.executable, "-m", "aeorsync"]
 

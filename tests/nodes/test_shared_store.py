@@ -1,4 +1,4 @@
-"""Processes that share PostgreSQL and a bucket lose no file, whatever befalls either."""
+"""Processes that share PostgreSQL and a bucket lose no file when either one fails."""
 
 import os
 import shutil
@@ -43,17 +43,17 @@ class Site(ExitStack):
         self.create("own")
 
     def create(self, name: str, how: str = "") -> None:
-        """Make a database, in place of any that has this name."""
+        """Create a database, replacing any existing one with this name."""
         with psycopg.connect(self.database.conninfo, autocommit=True) as db:
             db.execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
             db.execute(f"CREATE DATABASE {name} {how}")
 
     def conninfo(self, database: str) -> str:
-        """How to connect to a database."""
+        """Return the connection string for a database."""
         return self.database.conninfo.replace("dbname=postgres", f"dbname={database}")
 
     def flags(self, database: str = "own", identity: str = "identity") -> tuple[str, ...]:
-        """Those of each process."""
+        """Return the flags that every process of the node gets."""
         store = ("--store", "shared", "--postgres", self.conninfo(database))
         return (*store, "--s3", self.bucket.url, "--auth", f"file://{self.folder / identity}")
 
@@ -112,7 +112,7 @@ def test_a_bucket_that_hangs_holds_up_only_who_needs_it(site: Site) -> None:
             client.get("/system/health").raise_for_status()
             client.get("/files/").raise_for_status()
             client.put(f"/files/fresh/{number}", content=b"%d" % number).raise_for_status()
-        # Its contents are in the bucket already, so this asks for a moment whether that is so.
+        # This content is already in the bucket, so the node briefly tries to confirm that.
         client.put("/files/same", content=b"x").raise_for_status()
         assert not any(reader.done() for reader in readers)
         site.bucket.trouble = "none"
@@ -123,7 +123,7 @@ def test_a_bucket_that_hangs_holds_up_only_who_needs_it(site: Site) -> None:
 def test_what_a_proxy_hides_is_not_lost_and_what_is_lost_may_come_again(site: Site) -> None:
     first = site.node("first")
     first.put("/film", FILM)
-    node = site.node("second")  # which has nothing of it in memory
+    node = site.node("second")  # which has none of the file cached
     site.bucket.trouble = "hides"
     assert node.ask("GET", "/files/film").status_code == 503
     site.bucket.trouble = "none"
@@ -204,7 +204,7 @@ def test_both_servers_are_reached_by_tls_and_only_if_they_prove_who_they_are(
         assert bucket.keys()
 
 
-# The S3 gateway of Ceph, with which people run their buckets
+# Ceph's S3 gateway, as used in real deployments
 
 
 GATEWAY = Path(__file__).parents[1] / "support/s3-gateway"
@@ -232,7 +232,7 @@ def test_two_processes_keep_their_files_in_a_real_bucket(
 ) -> None:
     flags = ["--store", "shared", "--postgres", database.conninfo]
     flags += ["--auth", f"file://{tmp_path / 'identity'}", "--s3"]
-    # The other one asks bucket.localhost, which the gateway itself finds, as its own proxy.
+    # The second process requests bucket.localhost, using the gateway as its proxy to resolve it.
     in_host = {
         "AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "true",
         "http_proxy": gateway[: -len("/bucket")],

@@ -1,4 +1,4 @@
-"""Folders at the end of a slow line: what is small never waits for what is large."""
+"""Synced folders on a slow connection: small files never wait for large ones."""
 
 import os
 import time
@@ -21,7 +21,7 @@ Keeper = Callable[..., FolderProcess]
 
 @pytest.fixture
 def keeper(node: NodeProcess, tmp_path: Path) -> Keeper:
-    """Makes people who keep one folder of the node, by its address or by another."""
+    """A factory for clients that sync one folder, directly or through another address."""
 
     def make(name: str, url: str = node.url) -> FolderProcess:
         return FolderProcess(tmp_path, name, f"{url}/{tmp_path.name}", node.key or "")
@@ -63,7 +63,7 @@ def test_a_sync_ends_though_the_rules_change_while_large_files_travel(
 ) -> None:
     with Relay(node.port, 2 * RATE) as line, keeper("a", line.url) as a, keeper("b") as b:
         b.start()
-        # Each is committed by a look of its own.
+        # Each file is committed after a separate scan.
         for number in range(7):
             (a.root / f"{number}").write_bytes(os.urandom(1_200_000 + 100_000 * number))
         (a.root / "film").write_bytes(os.urandom(FILM // 2))
@@ -142,7 +142,7 @@ def test_an_ignored_log_that_is_written_to_all_the_time_is_nothing_that_waits(
                 log.flush()
                 time.sleep(0.2)
             assert a.status()["state"] == "in-sync"
-        # One for the new name, one for what it has in the end.
+        # One pass for the new name, and one for the final content.
         assert sum(event["event"] == "pass-started" for event in a.events()) <= passes + 2
 
 

@@ -177,7 +177,7 @@ def test_a_private_folder_has_a_timeline_with_plain_names(
     assert [one.damage is not None for one in inside.entries] == [False, False, True, False]
     assert set(burst.examples) <= {f"{diary.root}/{name}" for name in NAMES}
     assert burst.examples
-    # A restore of the directory above leaves the private folder alone: only its marker counts.
+    # A restore of the parent directory skips the private folder, so only its marker is listed.
     assert [one.examples for one in above.entries] == [[diary.root]]
 
 

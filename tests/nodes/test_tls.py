@@ -1,4 +1,4 @@
-"""Nodes by HTTPS: they sync when certificates are right, and say plainly why not otherwise."""
+"""Nodes sync over HTTPS if their certificates are valid, and otherwise explain why not."""
 
 import time
 from collections.abc import Iterator
@@ -36,7 +36,7 @@ def first(ours: Authority, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 def reason_of(asker: NodeProcess, address: str) -> str:
-    """Why a link to an address does not work."""
+    """Return the reason why a peer connection to an address fails."""
     asker.post("/sync/peers", address=address)
 
     def link() -> dict[str, Any]:
@@ -51,7 +51,7 @@ def test_two_nodes_by_https_become_one_cluster_and_stay_equal(
     first: NodeProcess, ours: Authority, tmp_path: Path
 ) -> None:
     joining = first.joining
-    # Its own address has to be in its certificate, since the first node will call it back.
+    # The certificate must cover the node's own address, because the first node connects back.
     with believing(tmp_path / "b", ours, *ours.issue("localhost"), *joining) as second:
         second.key = first.key
         second.trust = load_trust(ours.file)

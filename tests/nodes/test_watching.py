@@ -1,4 +1,4 @@
-"""What an operator sees of real nodes: cycles, their progress, metrics and health."""
+"""Monitoring of real nodes: sync cycles, their progress, metrics and health."""
 
 import json
 import os
@@ -15,12 +15,12 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.nodes.conftest import hidden_pair
 from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
 
-"""Cycles that the node ran itself; those that its peer ran with it are told a little later."""
+"""Cycles that the node ran itself. Cycles run by its peer are reported slightly later."""
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    # No pull but those that news asks for.
+    # No periodic pulls: only change notifications trigger one.
     with pair(tmp_path_factory.mktemp("watching"), "--sync-interval", "3600") as made:
         yield made
 
@@ -30,7 +30,7 @@ def history(node: NodeProcess, **query: Any) -> list[dict[str, Any]]:
 
 
 def pulls(node: NodeProcess) -> list[dict[str, Any]]:
-    """Cycles that a node ran itself; those that its peer ran with it are told a little later."""
+    """Return the cycles that a node ran itself. Its peer's are reported slightly later."""
     return history(node, direction="pull")
 
 
@@ -47,13 +47,13 @@ def metric(node: NodeProcess, name: str, **labels: str) -> float:
 
 
 def rest(nodes: Pair) -> None:
-    """Wait until both have the same, and no cycle runs any more."""
+    """Wait until both nodes are in sync and no cycle is running."""
     settle(*nodes)
     wait_until(lambda: not any(history(node, status="running") for node in nodes))
 
 
 def cycles_of(nodes: Pair, *paths: tuple[str, bytes]) -> list[dict[str, Any]]:
-    """The cycles of the second node that writes on the first cause."""
+    """Write files on the first node, and return the resulting cycles of the second."""
     rest(nodes)
     a, b = nodes
     last = pulls(b)[0]["id"]
@@ -78,11 +78,11 @@ def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
     one = cycles_of(nodes, ("/many/7", b"edited"))
     assert sum(row["files"] for row in one) == 1
     assert sum(row["bytes"] for row in one) == len(b"edited")
-    # The very same bytes again, under another name: nothing has to travel.
+    # The same bytes under another name need no transfer.
     same = cycles_of(nodes, ("/many/copy", b"edited"))
     assert (sum(row["files"] for row in same), sum(row["bytes"] for row in same)) == (1, 0)
-    # No echo: none of the 22 writes came back, though the other node may tell of itself. That
-    # they were given is told there, too.
+    # None of the 22 writes is echoed back, though the peer may send records about itself. The
+    # sending node also lists these transfers.
     given = [row for row in history(a) if row["started_at"] >= many[-1]["started_at"]]
     assert sum(row["files"] for row in given if row["direction"] == "pull") < 10
     assert metric(b, "transferred_files_total", peer=str(a.node_id)) >= 22
@@ -112,7 +112,7 @@ def test_a_live_client_hears_of_cycles(nodes: Pair) -> None:
         for number in range(5):
             writer.put(f"/files/heard{number}", content=b"%d" % number)
             data = next(line for line in lines if line.startswith("data: "))
-        # At once: a stream that nobody wakes looks up every five seconds.
+        # Events are immediate: a stream that is not woken polls only every five seconds.
         assert time.monotonic() - began < 15
     payload = json.loads(data[6:])["payload"]
     assert payload["peer_node_id"] == a.node_id
@@ -139,7 +139,7 @@ def test_a_cycle_that_kill_9_cuts_short_has_failed_at_the_next_start(nodes: Pair
     a, b = nodes
     await_links(b)
     rest(nodes)
-    # The peer stands still, so that a cycle with it does not end.
+    # Freeze the peer, so that a cycle with it cannot finish.
     a.process.send_signal(signal.SIGSTOP)
     try:
         with b.client() as client, pytest.raises(httpx.ReadTimeout):
@@ -176,7 +176,7 @@ FACTS = ("files", "bytes", "skipped", "status", "error")
 
 
 def changes(node: NodeProcess, direction: str) -> list[dict[str, Any]]:
-    """Cycles that changed files in one direction, without those of keys and names."""
+    """Return the cycles in one direction that changed files, not just keys or names."""
     return [
         row for row in history(node, direction=direction, changed="true") if row["bytes"] > 9000
     ]
@@ -215,7 +215,7 @@ def peer_of(node: NodeProcess) -> dict[str, Any]:
 
 
 def underway(node: NodeProcess) -> dict[str, Any] | None:
-    """The progress, once there is some."""
+    """Return the progress of the running cycle once it has transferred data."""
     progress = peer_of(node)["progress"]
     return progress if progress and progress["bytes_done"] else None
 
@@ -299,7 +299,7 @@ def test_a_frozen_node_is_suspected_fails_and_is_there_again_and_blames_nobody(
         wait_until(lambda: is_(a, "active"))
         assert "suspected" in a.log
         assert "suspected" not in b.log
-        # A process that is gone says nothing, either.
+        # A killed process sends no heartbeats either.
         b.kill()
         wait_until(lambda: is_(a, "failed"))
         b.start()

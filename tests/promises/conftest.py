@@ -1,4 +1,4 @@
-"""Nodes and folders for the tests of promises."""
+"""Node and folder fixtures for the tests of the product's guarantees."""
 
 import asyncio
 from collections.abc import Iterator
@@ -17,20 +17,20 @@ __all__ = ["loop"]
 
 @pytest.fixture(scope="module")
 def one_thread() -> Iterator[None]:
-    """For thousands of requests, one after the other: to wake threads costs more than they do."""
+    """Run worker jobs inline: for many small sequential requests, threads cost too much."""
     with threads.use_worker_pool(InlineCrew()):
         yield
 
 
 @pytest.fixture
 def call(one_thread: None, loop: asyncio.Runner, tmp_path: Path) -> Iterator[Browser]:  # noqa: ARG001
-    """A node without a disk, called as root."""
+    """A client with the root key for an in-memory node."""
     with browsing(loop, tmp_path, repository=memory_repository()) as browser:
         yield browser
 
 
 @pytest.fixture
 def base() -> Iterator[Path]:
-    """A folder on a disk that is fast, where what is tried is not the disk."""
+    """A folder on a fast disk, for tests that do not test the disk itself."""
     with scratch() as folder:
         yield folder

@@ -1,4 +1,4 @@
-"""A path is kept or refused, whichever way it comes: one list of names, every way in."""
+"""Every entry point accepts and rejects the same paths, checked against one list of names."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -31,7 +31,7 @@ HEX: Final = chunk_id(BODY).hex()
 
 
 def verdict_of(status: int) -> str:
-    """What a status says, of a path that is not there, or may be."""
+    """Translate an HTTP status into a verdict on a path, which need not exist."""
     return {400: "refused", 413: "refused", 404: "hidden"}.get(
         status, "kept" if status < 300 else f"{status}"
     )
@@ -44,7 +44,7 @@ def expected(name: Name, *, is_person: bool = True) -> str:
 
 
 def wrong(told: list[tuple[str, Name, str, str]]) -> list[str]:
-    """The differences, in words."""
+    """Describe each result that differs from the expected verdict."""
     return [
         f"{way}: {name.text[:60]!r} is {found}, not {wanted}"
         for way, name, found, wanted in told
@@ -57,7 +57,7 @@ URLS: Final = {
     "/files/": (("PUT", BODY), ("GET", b""), ("HEAD", b""), ("PATCH", b'{"to": "/target"}')),
     "/links/": (("PUT", LINK), ("GET", b""), ("DELETE", b"")),
 }
-# The last says whether a folder may be meant, which is what a slash at the end says.
+# The last item says whether the route accepts a folder, which a trailing slash denotes.
 BODIES: Final[tuple[tuple[str, str, Callable[[str], Any], bool], ...]] = (
     ("POST", "/files/mkdir", lambda path: {"path": path}, True),
     ("POST", "/blobs/commit", lambda path: {"files": [{"path": path, "chunks": [HEX]}]}, False),
@@ -73,7 +73,7 @@ def test_a_url_keeps_or_refuses_a_name(call: Browser, prefix: str) -> None:
     told = []
     for name in NAMES:
         if name.verdict is Verdict.TIDIED:
-            continue  # a slash at the end says that a folder is meant
+            continue  # a trailing slash denotes a folder
         for method, body in URLS[prefix]:
             status = call.raw(method, prefix.encode() + name.escaped, body).status_code
             told.append((f"{method} {prefix}", name, verdict_of(status), expected(name)))
@@ -88,7 +88,7 @@ def test_what_was_kept_comes_back_byte_for_byte(call: Browser) -> None:
     for name in KEPT:
         assert call.raw("GET", b"/files/" + name.escaped).content == name.raw, name.text
     shown = {item["name"] for item in call("GET", "/files?limit=1000").json()["items"]}
-    # What begins so is never listed: it is an AeorDB node's own.
+    # Names with this prefix are internal to AeorDB nodes and are never listed.
     listed = [name.text for name in KEPT if not name.text.startswith(".aeordb-")]
     assert shown == {text.partition("/")[0] for text in listed}
     everything = {
@@ -137,7 +137,7 @@ def item_of(name: Name) -> Item:
 
 
 def peer_names() -> list[Name]:
-    """Those that could be in a tree: in one, NUL is what parts names."""
+    """Return the names that a tree could contain. In a tree key, NUL is the separator."""
     return [
         name
         for name in NAMES
@@ -198,7 +198,7 @@ def test_a_folder_client_sends_and_takes_the_same_names() -> None:
     told = []
     for name in NAMES:
         if name.text.endswith("/"):
-            continue  # no disk has such names, and no server tells of them
+            continue  # no file system has such names, and no server reports them
         flaw = local_names.path_error(name.text)
         found = "kept" if flaw is None else "refused"
         told.append(("folder", name, found, expected(name).replace("hidden", "refused")))

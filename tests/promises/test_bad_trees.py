@@ -1,5 +1,7 @@
-"""Batches of changes that contradict themselves, or the tree: all happens, or nothing, and what is
-there afterwards is a tree: nothing lies below a file or a link, and no name is two things.
+"""Batches that contradict themselves or the tree are applied entirely or not at all.
+
+The result is always a valid tree: no entry is below a file or a symlink, and no name has two
+types.
 """
 
 import itertools
@@ -42,7 +44,7 @@ def both(*parts: dict[str, Any]) -> dict[str, Any]:
 
 
 def shape(call: Browser) -> dict[str, str]:
-    """What is where."""
+    """Return the entry type of every path in the tree."""
     found: dict[str, str] = {}
     waiting = [""]
     while waiting:
@@ -80,7 +82,7 @@ def test_one_name_twice_in_a_batch_is_refused(call: Browser, one: str, other: st
     for first, second in (("/n", "/n"), ("/n/", "/n"), ("/n/m", "/n/m")):
         batch = both(MAKERS[one](first), MAKERS[other](second))
         status = call("POST", "/blobs/commit", json=batch).status_code
-        # Two folders of one name are one.
+        # Two folders with the same name are merged.
         assert status == (200 if (one, other) == ("folder", "folder") else 400), (first, second)
     if (one, other) != ("folder", "folder"):
         assert shape(call) == before
@@ -158,7 +160,7 @@ TARGETS: Final = {
     "\x1b[2J": 400,
     "x" * 4097: 400,
 }
-"""What a link holds is data; where it leads out of the tree, nobody follows it."""
+"""A symlink target is only data. A target outside the tree is never followed."""
 
 
 def test_a_link_is_kept_as_it_is_or_refused_and_leads_nowhere_outside(call: Browser) -> None:
@@ -187,7 +189,7 @@ def test_links_that_lead_in_circles_or_on_and_on_are_followed_only_so_far(call: 
 
 
 NUMBERS: Final = {
-    # A time that cannot be held is brought to the nearest one that can.
+    # A time outside the representable range is clamped.
     "mtime_ns": {0: 200, -1: 200, -(1 << 62) + 1: 200, 1 << 62: 200, MAX: 200, -MAX: 200},
     "size": {1: 200, 0: 400, 2: 400, -1: 400, MAX: 400},
 }
@@ -209,7 +211,7 @@ NO_TIMES: Final = ("1e400", "inf", "nan", "-", "1.0000001", "9" * 17, "0x1", "1_
 def test_what_is_no_number_no_mode_and_no_time_is_refused(call: Browser) -> None:
     for field, number in itertools.product(NUMBERS, NO_NUMBERS):
         if field == "mtime_ns" and number.isdigit():
-            continue  # a time far ahead: the nearest one that can be held
+            continue  # a time far in the future is clamped
         body = f'{{"files":[{{"path":"/n","chunks":["{HEX}"],"{field}":{number}}}]}}'
         reply = call("POST", "/blobs/commit", content=body.encode())
         assert reply.status_code in {400, 422}, (field, number)

@@ -1,4 +1,4 @@
-"""Whatever a few nodes do and in whatever order they hear of it, they end up equal."""
+"""Nodes converge for any sequence of operations and any order of replication."""
 
 from collections.abc import Callable
 
@@ -31,7 +31,7 @@ steps = st.lists(
 
 
 def act(nodes: list[Repository], step: Step, number: int) -> bytes | None:
-    """Do one step; returns the bytes of a write that was acknowledged."""
+    """Perform one step. Return the data if the step was an acknowledged write."""
     word, who, path, other = step
     node = nodes[who]
     operations: dict[str, Callable[..., object]] = {
@@ -73,7 +73,7 @@ def test_nodes_converge_lose_no_write_and_hearing_it_again_changes_nothing(
     assert conflicts[0] == conflicts[1] == conflicts[2]
 
     for path, dot in written:
-        # The context of what is left covers it: it is there, or somebody who saw it replaced it.
+        # The final context covers the write: it still exists, or a writer who saw it replaced it.
         context = entry_at(nodes[0], path).context
         assert any(inc == dot[0] and n >= dot[1] for inc, n in context)
 
@@ -180,7 +180,7 @@ def test_a_copied_database_goes_on_under_another_incarnation() -> None:
     a_head = a.head
     put(a, "/f", b"two")
     exchange(a, b)
-    # `a` is restored from the copy made at `a_head`, and goes on writing.
+    # `a` is restored from the copy made at `a_head`, and continues writing.
     restored = memory_repository(1)
     with b.view() as view:
         items = {key: decode_entry(data) for key, data in view.walk()}
