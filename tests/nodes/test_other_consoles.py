@@ -20,7 +20,7 @@ def tell(node: NodeProcess, path: str, body: object = None) -> httpx.Response:
     return node.ask("POST", f"{CLUSTER}/{path}", json=body)
 
 
-def test_a_cluster_is_shown_stopped_and_steered(nodes: Pair) -> None:
+def test_replication_is_monitored_stopped_and_restarted_through_the_console_api(nodes: Pair) -> None:
     a, b = nodes
     b.change(a, label="west", bandwidth_limit=500)
     body = os.urandom(4_000_000)
@@ -81,7 +81,7 @@ def test_a_refusal_has_a_status_and_a_message(nodes: Pair) -> None:
         assert reply.json()["message"]
 
 
-def test_a_dashboard_gets_the_facts(nodes: Pair) -> None:
+def test_dashboard_data_describes_the_cluster(nodes: Pair) -> None:
     a, b = nodes
     cluster = a.get("/stats/dashboard/data")["cluster"]
     assert (cluster["node_id"], cluster["static_peer_count"]) == (str(a.node_id), 1)
@@ -114,14 +114,14 @@ def let_in(node: NodeProcess, password: str | None = None) -> dict[str, Any]:
     return {"hostname": host(node), "verify_tls": False, "authorization": login}
 
 
-def test_the_own_route_is_skipped_like_those_that_are_there(nodes: Pair) -> None:
+def test_own_route_is_skipped_like_existing_routes(nodes: Pair) -> None:
     a, _ = nodes
     before = done(a, "cluster_get_routes")
     reply = done(a, "cluster_set_routes", routes=[host(a), *before])
     assert (reply["set"], reply["skipped"]) == ([], [host(a), *before])
 
 
-def test_a_wish_that_fails_leaves_no_link_that_gives_everything(tmp_path: Path) -> None:
+def test_failed_operation_leaves_no_unfiltered_peer_connection(tmp_path: Path) -> None:
     with pair(tmp_path, "--topology", "explicit") as (a, b):
         b.change(a, label="west wing")
         assert "Successfully" in done(b, "update_node", hostname="west wing")["message"]
@@ -137,7 +137,7 @@ def test_a_wish_that_fails_leaves_no_link_that_gives_everything(tmp_path: Path) 
         assert all(one["sync_paths"] == ["/dev/docs/**"] for one in a.peers())
 
 
-def test_a_cluster_is_built_and_taken_apart(tmp_path: Path) -> None:
+def test_cluster_is_built_and_dismantled_with_harper_operations(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "a", *SOON, "--name", "one") as a,
         NodeProcess(tmp_path / "b", *SOON, "--name", "two") as b,
