@@ -14,7 +14,7 @@ def conflict_types(node: NodeProcess) -> dict[str, str]:
     return {item["path"]: item["conflict_type"] for item in node.get("/sync/conflicts")["items"]}
 
 
-def test_everything_about_a_file_arrives(nodes: Pair) -> None:
+def test_file_content_and_metadata_replicate(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(1_000_000)
     headers = {"X-AeorSync-Mtime": "1234567890123.5", "X-AeorSync-Mode": "755"}
@@ -28,7 +28,7 @@ def test_everything_about_a_file_arrives(nodes: Pair) -> None:
         assert here[name] == there[name] == stated
 
 
-def test_folders_links_renames_and_deletes_arrive(nodes: Pair) -> None:
+def test_folders_symlinks_renames_and_deletes_replicate(nodes: Pair) -> None:
     a, b = nodes
     a.post("/files/mkdir", path="/empty/folder")
     a.told("PUT", "/links/shortcut", json={"target": "old/name.txt"})
@@ -47,7 +47,7 @@ def test_folders_links_renames_and_deletes_arrive(nodes: Pair) -> None:
     assert b.read("/new/name.txt") is None
 
 
-def test_a_live_client_of_one_hears_of_writes_on_the_other(nodes: Pair) -> None:
+def test_event_stream_of_one_node_reports_writes_on_the_other(nodes: Pair) -> None:
     a, b = nodes
     url = "/system/events?events=entries_created&path_prefix=/heard"
     with b.client() as client, client.stream("GET", url) as events:
@@ -58,7 +58,7 @@ def test_a_live_client_of_one_hears_of_writes_on_the_other(nodes: Pair) -> None:
     assert paths == ["/heard", "/heard/news.txt"]
 
 
-def test_what_both_did_while_apart_is_kept_on_both_and_settled_on_one(tmp_path: Path) -> None:
+def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         for name in ("both", "delete-a", "delete-b", "same", "renamed", "kind"):
             a.put(f"/{name}", b"base")
@@ -106,7 +106,7 @@ def test_what_both_did_while_apart_is_kept_on_both_and_settled_on_one(tmp_path: 
 EDITED = 4_000_000
 
 
-def test_scattered_edits_of_a_large_file_move_a_hundredth_of_their_chunks(tmp_path: Path) -> None:
+def test_scattered_edits_of_a_large_file_transfer_only_small_deltas(tmp_path: Path) -> None:
     source = Random(1)
     old = source.randbytes(EDITED)
     new = bytearray(old)
@@ -141,7 +141,7 @@ def author(node: NodeProcess, path: str) -> str | None:
     return rows[0]["author"]["label"] if rows else None
 
 
-def test_who_wrote_a_file_is_known_on_every_node(nodes: Pair) -> None:
+def test_author_of_a_file_is_known_on_every_node(nodes: Pair) -> None:
     a, b = nodes
     with a.client(key(a, "ada")) as ada, a.client(key(a, "bob")) as bob:
         first = ada.put("/files/x/plan", content=b"one").raise_for_status()
@@ -181,7 +181,7 @@ def test_each_side_of_a_conflict_has_its_author(nodes: Pair) -> None:
         assert {one["author"]["label"] for one in said["kept"]} == {"cyd"}
 
 
-def test_who_changes_copies_or_brings_back_is_the_author_also_once_the_key_is_gone(
+def test_patch_copy_and_restore_set_the_author_which_outlives_its_key(
     nodes: Pair,
 ) -> None:
     a, _ = nodes
@@ -210,7 +210,7 @@ def status_of(node: NodeProcess, task: dict[str, Any]) -> str:
     return str(node.get(f"/system/tasks/{task['id']}")["status"])
 
 
-def test_tasks_the_timetable_and_the_lifecycle_outlive_a_crash(tmp_path: Path) -> None:
+def test_tasks_schedules_and_lifecycle_settings_survive_a_crash(tmp_path: Path) -> None:
     preflight = {"Origin": "https://app.example", "Access-Control-Request-Method": "PUT"}
     with NodeProcess(tmp_path / "a", "--cors-origins", preflight["Origin"]) as node:
         assert node.ask("OPTIONS", "/files/a", headers=preflight).status_code == 204
@@ -227,7 +227,7 @@ def test_tasks_the_timetable_and_the_lifecycle_outlive_a_crash(tmp_path: Path) -
         assert node.ask("POST", "/versions/snapshots", json={"name": "s"}).status_code == 403
 
 
-def test_what_is_kept_how_long_is_for_all_and_the_timetable_for_one(nodes: Pair) -> None:
+def test_retention_settings_replicate_but_schedules_stay_local(nodes: Pair) -> None:
     a, b = nodes
     a.post("/system/cron", id="x", task_type="snapshot", schedule="0 1 1 1 *")
     a.told("PUT", "/system/lifecycle", json={"snapshot_retention": {"auto_months": 2}})
