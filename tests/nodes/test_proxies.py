@@ -119,7 +119,7 @@ def test_every_name_arrives_as_it_was_sent(place: Place) -> None:
     far.close()
 
 
-def test_a_file_of_many_megabytes_goes_both_ways(place: Place) -> None:
+def test_large_file_uploads_and_downloads_through_the_proxy(place: Place) -> None:
     data = os.urandom(5_000_000)
     with place.client() as client:
         assert client.put("/files/large", content=data).status_code == 201
@@ -128,7 +128,7 @@ def test_a_file_of_many_megabytes_goes_both_ways(place: Place) -> None:
         assert (part.status_code, part.content) == (206, data[7:4_000_001])
 
 
-def test_who_sends_much_with_a_wrong_key_is_told_so(place: Place) -> None:
+def test_large_upload_without_a_valid_key_gets_a_401(place: Place) -> None:
     # Simple clients read the response only after sending the body, and request Connection: close.
     client = http.client.HTTPSConnection(place.url.removeprefix("https://"), context=place.trust)
     client.request("PUT", "/files/large", bytes(20_000_000), {"Connection": "close"})
@@ -138,7 +138,7 @@ def test_who_sends_much_with_a_wrong_key_is_told_so(place: Place) -> None:
     client.close()
 
 
-def test_an_edit_names_what_it_saw_also_where_that_was_compressed(place: Place) -> None:
+def test_etags_work_for_responses_that_the_proxy_compressed(place: Place) -> None:
     with place.client() as client:
         client.put("/files/text.txt", content=b"a line\n" * 1000)
         seen = client.get("/files/text.txt")
@@ -151,7 +151,7 @@ def test_an_edit_names_what_it_saw_also_where_that_was_compressed(place: Place) 
         assert late.status_code == 412
 
 
-def test_events_come_as_they_happen(place: Place) -> None:
+def test_events_are_not_buffered_by_the_proxy(place: Place) -> None:
     with place.client() as client, client.stream("GET", "/system/events") as stream:
         lines = stream.iter_lines()
         assert "server_ready" in next(line for line in lines if line.startswith("event:"))
@@ -159,7 +159,7 @@ def test_events_come_as_they_happen(place: Place) -> None:
         assert "entries_created" in next(line for line in lines if line.startswith("event:"))
 
 
-def test_wrong_keys_count_for_those_who_send_them(place: Place) -> None:
+def test_wrong_keys_are_rate_limited_per_client_address(place: Place) -> None:
     def guess(client: httpx.Client) -> int:
         key = f"aeor_k_{os.urandom(8).hex()}_{'0' * 64}"
         return client.post("/auth/token", json={"api_key": key}).status_code
@@ -186,7 +186,7 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
         a.told("DELETE", f"/sync/members/{b.node_id}")
 
 
-def test_a_folder_is_kept_equal_through_a_proxy(place: Place, tmp_path: Path) -> None:
+def test_folder_syncs_through_a_proxy(place: Place, tmp_path: Path) -> None:
     (tmp_path / "large").write_bytes(os.urandom(3_000_000))
     name = f"{place.url}/{tmp_path.name}"
     place.run("sync", str(tmp_path), name)
@@ -204,7 +204,7 @@ class _Starting(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 
 
-def test_a_process_that_starts_is_seen_by_nobody_while_another_one_is_ready(
+def test_proxy_hides_a_starting_process_while_another_one_is_ready(
     node: NodeProcess, folder: Path
 ) -> None:
     text = (Path(__file__).parents[2] / "docs/shared-store.md").read_text()
@@ -230,7 +230,7 @@ def test_a_process_that_starts_is_seen_by_nobody_while_another_one_is_ready(
     assert answers == {200}
 
 
-def test_what_a_proxy_says_for_itself_is_told_in_words(
+def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
     node: NodeProcess, folder: Path, tmp_path: Path
 ) -> None:
     authority = Authority(folder, "bare-ca")
@@ -246,7 +246,7 @@ def test_what_a_proxy_says_for_itself_is_told_in_words(
         assert "<html" not in refused.stderr + moved.stderr + paged.stderr
 
 
-def test_a_proxy_that_keeps_answers_gives_nobody_what_another_one_got(
+def test_caching_proxy_never_serves_an_authenticated_response_to_another_client(
     node: NodeProcess, folder: Path
 ) -> None:
     authority = Authority(folder, "keeping-ca")
@@ -271,7 +271,7 @@ BEHIND = "127.0.0.9"
 """An address with no listener. The proxy forwards it to the usual loopback address."""
 
 
-def test_plain_requests_pass_through_a_proxy_with_its_login(
+def test_plain_http_requests_use_the_forward_proxy_and_its_credentials(
     node: NodeProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     body = bytes(range(256)) * 20_000
@@ -285,7 +285,7 @@ def test_plain_requests_pass_through_a_proxy_with_its_login(
     assert b"Proxy-Authorization: Basic YWRhOnNlIGNyZXQ=" in proxy.heads[0]
 
 
-def test_news_come_to_a_watched_folder_through_a_proxy(node: NodeProcess, tmp_path: Path) -> None:
+def test_watched_folder_receives_changes_through_a_forward_proxy(node: NodeProcess, tmp_path: Path) -> None:
     with ForwardProxy({BEHIND: "127.0.0.1"}) as proxy:
         url = f"http://{BEHIND}:{node.port}/notes"
         folder = FolderProcess(tmp_path, "f", url, node.key or "")
@@ -299,7 +299,7 @@ def test_news_come_to_a_watched_folder_through_a_proxy(node: NodeProcess, tmp_pa
 
 
 @pytest.mark.parametrize("host", [BEHIND, "127.0.0.1"])
-def test_nodes_go_by_a_proxy_with_tls_where_there_is_no_way_without(
+def test_nodes_tunnel_tls_through_a_proxy_only_if_there_is_no_direct_route(
     tmp_path: Path, host: str
 ) -> None:
     ours = Authority(tmp_path, "ours")
