@@ -22,7 +22,7 @@ def state_of(node: NodeProcess) -> dict[str, object]:
     return node.peers()[0]
 
 
-def test_what_is_written_behind_the_wall_gets_out_and_the_reverse(nodes: Pair) -> None:
+def test_changes_replicate_in_both_directions_through_a_firewall(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(1_000_000)
     b.put("/from/b.bin", body)
@@ -48,7 +48,7 @@ def test_what_is_written_behind_the_wall_gets_out_and_the_reverse(nodes: Pair) -
     settle(*nodes)
 
 
-def test_a_push_that_a_person_asks_for_is_waited_for(nodes: Pair) -> None:
+def test_manually_triggered_push_finishes_before_the_response(nodes: Pair) -> None:
     a, b = nodes
     b.put("/asked.txt", b"now")
     answer = b.post("/sync/trigger?direction=push")
@@ -59,7 +59,7 @@ def test_a_push_that_a_person_asks_for_is_waited_for(nodes: Pair) -> None:
     assert b.ask("POST", "/sync/trigger?peer=5").status_code == 404
 
 
-def test_kills_on_the_way_leave_nothing_half_and_the_next_push_resumes(tmp_path: Path) -> None:
+def test_kills_during_a_push_leave_no_partial_file_and_the_next_push_resumes(tmp_path: Path) -> None:
     body = os.urandom(24_000_000)
     with hidden_pair(tmp_path) as (a, b):
         wait_until(lambda: state_of(b)["last_push_at"] is not None)
