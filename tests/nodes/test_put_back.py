@@ -13,7 +13,7 @@ from tests.nodes.conftest import SOON, absence, aeorsync, backup, put_back
 from tests.support.nodes import NodeProcess, Pair, await_links, is_active, pair, settle, wait_until
 
 
-def test_a_node_put_back_gets_what_it_forgot_and_gives_what_it_wrote_since(tmp_path: Path) -> None:
+def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) -> None:
     with pair(tmp_path, "--sync-interval", "2") as (a, b):
         a.put("/old", b"1")
         settle(a, b)
@@ -64,7 +64,7 @@ def put_back_late(folder: Path) -> Iterator[Pair]:
         yield a, b
 
 
-def test_a_copy_from_before_what_was_forgotten_waits_for_a_person(tmp_path: Path) -> None:
+def test_backup_older_than_the_tombstone_retention_waits_for_a_decision(tmp_path: Path) -> None:
     with put_back_late(tmp_path) as (a, b):
         wait_until(lambda: absence(b).get("files") == 2)
         assert absence(b)["examples"] == ["/docs/gone", "/gone"]
@@ -92,7 +92,7 @@ def test_a_copy_from_before_what_was_forgotten_waits_for_a_person(tmp_path: Path
         b.post("/files/restore", path="/docs/gone")
 
 
-def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> None:
+def test_deciding_to_keep_brings_back_files_whose_tombstones_expired(tmp_path: Path) -> None:
     with put_back_late(tmp_path) as (a, b):
         wait_until(lambda: absence(b).get("files") == 2)
         b.post("/sync/absence", files="keep")
@@ -101,7 +101,7 @@ def test_what_was_forgotten_comes_back_when_somebody_says_so(tmp_path: Path) -> 
         assert not absence(b)
 
 
-def test_a_new_node_need_not_wait_for_one_that_was_alone_for_long(tmp_path: Path) -> None:
+def test_new_node_need_not_wait_for_a_node_that_was_isolated_for_long(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/kept")
         b.stop()
@@ -114,7 +114,7 @@ def test_a_new_node_need_not_wait_for_one_that_was_alone_for_long(tmp_path: Path
             wait_until(lambda: new.read("/kept"))
 
 
-def test_a_copy_that_ran_alone_while_the_others_forgot_asks_too(tmp_path: Path) -> None:
+def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/gone")
         settle(a, b)
@@ -130,7 +130,7 @@ def test_a_copy_that_ran_alone_while_the_others_forgot_asks_too(tmp_path: Path) 
         assert a.paths() == set()
 
 
-def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path: Path) -> None:
+def test_filtered_member_allows_tombstone_expiry_and_its_old_backup_needs_a_decision(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}
         b.told("PATCH", f"/sync/peers/{a.node_id}", json=terms)
@@ -147,7 +147,7 @@ def test_a_member_with_filters_lets_others_forget_and_its_old_copy_asks(tmp_path
         assert a.paths() == {"/docs/kept"}
 
 
-def test_who_was_switched_off_for_long_goes_on_by_itself(tmp_path: Path) -> None:
+def test_node_that_was_switched_off_for_long_resumes_automatically(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         for path in ("/gone", "/kept"):
             a.put(path)
@@ -160,7 +160,7 @@ def test_who_was_switched_off_for_long_goes_on_by_itself(tmp_path: Path) -> None
         assert not absence(b)
 
 
-def test_a_whole_cluster_that_was_put_back_goes_on_by_itself(tmp_path: Path) -> None:
+def test_cluster_that_was_entirely_offline_for_long_resumes_automatically(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/x")
         settle(a, b)
@@ -176,7 +176,7 @@ def test_a_whole_cluster_that_was_put_back_goes_on_by_itself(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("what", ["moved", "unpacked over"])
-def test_a_node_whose_folder_goes_while_it_runs_takes_nothing_more(
+def test_node_rejects_writes_after_its_data_folder_is_moved_or_replaced(
     tmp_path: Path, what: str
 ) -> None:
     with NodeProcess(tmp_path / "a") as node, node.client() as client:
@@ -223,7 +223,7 @@ def leave(node: NodeProcess) -> None:
     node.kill()
 
 
-def test_a_node_without_its_packs_fetches_what_it_lacks_before_it_relies_on_it(
+def test_node_without_its_packs_fetches_the_missing_data_before_it_is_ready(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b):
@@ -236,7 +236,7 @@ def test_a_node_without_its_packs_fetches_what_it_lacks_before_it_relies_on_it(
         assert has_files(b)
 
 
-def test_a_database_of_yesterday_beside_the_packs_of_today_lacks_nothing_for_long(
+def test_node_with_an_old_database_and_newer_packs_recovers_all_files(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (a, b):
@@ -251,7 +251,7 @@ def test_a_database_of_yesterday_beside_the_packs_of_today_lacks_nothing_for_lon
         assert has_files(b)
 
 
-def test_who_leaves_one_node_behind_has_it_read_its_files_first(tmp_path: Path) -> None:
+def test_leaving_node_makes_the_last_peer_verify_its_files_first(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         write_files(a, b)
         b.stop()
@@ -264,7 +264,7 @@ def test_who_leaves_one_node_behind_has_it_read_its_files_first(tmp_path: Path) 
         assert has_files(b)
 
 
-def test_a_node_alone_without_packs_says_so(tmp_path: Path) -> None:
+def test_single_node_without_packs_reports_it(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
         node.put("/a", b"a" * 30_000)
         node.stop()
@@ -281,7 +281,7 @@ def test_a_node_alone_without_packs_says_so(tmp_path: Path) -> None:
         assert node.read("/a") == b"a" * 30_000
 
 
-def test_a_node_alone_names_the_files_that_were_in_the_packs_it_lacks(tmp_path: Path) -> None:
+def test_single_node_lists_the_files_that_were_in_its_missing_packs(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node, node.client() as client:
         copy = backup(node, "packs")
         client.put("/files/lost.txt", content=b"a" * 30_000).raise_for_status()
