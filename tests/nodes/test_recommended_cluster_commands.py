@@ -49,7 +49,7 @@ def join_as_recommended(message: str, node: NodeProcess, cluster: NodeProcess) -
     node.start()
 
 
-def test_a_node_without_peers_is_linked_by_the_recommended_command(run: Run, two: Pair) -> None:
+def test_recommended_command_connects_a_node_without_peers(run: Run, two: Pair) -> None:
     a, b = two
     for words, code in ((["status"], 0), (["peers", "list"], 0), (["peers", "push"], 1)):
         run("peers", "remove", str(b.node_id), "--url", a.url)
@@ -79,7 +79,7 @@ def test_conflicts_in_the_overview_are_listed_by_the_recommended_command(
     assert b"/disputed" in run(*advice(shown, "conflicts list")).stdout
 
 
-def test_a_node_that_cannot_remove_itself_leaves_stays_and_is_removed_as_recommended(
+def test_node_leaves_stays_and_is_removed_by_the_recommended_commands(
     run: Run, two: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a, b = two
@@ -104,7 +104,7 @@ def test_a_node_that_cannot_remove_itself_leaves_stays_and_is_removed_as_recomme
     assert a.paths() == {"/after staying", "/after the interruption"}
 
 
-def test_a_node_with_too_few_others_and_the_only_copy_of_files_leaves_as_recommended(
+def test_node_with_the_only_copies_and_too_few_peers_leaves_as_recommended(
     run: Run, two: Pair
 ) -> None:
     a, b = two
@@ -122,7 +122,7 @@ def test_a_node_with_too_few_others_and_the_only_copy_of_files_leaves_as_recomme
     assert [a.read(path) for path in paths] == [path.encode() * 1000 for path in paths]
 
 
-def test_a_folder_that_loses_its_last_writer_gets_another_by_the_recommended_command(
+def test_recommended_command_gives_a_new_writer_to_a_folder_that_lost_its_last(
     run: Run, two: Pair
 ) -> None:
     a, b = two
@@ -164,7 +164,7 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
     wait_until(lambda: a.read("/only here"))
 
 
-def test_a_copy_of_a_running_node_becomes_a_node_of_its_own_as_recommended(
+def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
     run: Run, tmp_path: Path
 ) -> None:
     # Stop the first node from waiting a minute before it treats a second process as a copy.
@@ -196,7 +196,7 @@ def test_a_copy_of_a_running_node_becomes_a_node_of_its_own_as_recommended(
             assert a.members().keys() == {a.node_id, b.node_id, copy.node_id}
 
 
-def test_a_node_that_no_other_answers_after_a_merge_goes_on_alone_as_recommended(
+def test_node_whose_cluster_is_lost_after_a_merge_continues_alone_as_recommended(
     run: Run, two: Pair
 ) -> None:
     a, b = two
