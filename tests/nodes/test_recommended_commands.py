@@ -65,7 +65,7 @@ def test_a_deleted_private_folder_is_restored_by_the_recommended_command(
     assert run("cat", f"{diary}/monday").stdout == b"rain"
 
 
-def test_the_name_of_a_deleted_private_folder_is_freed_by_the_recommended_command(
+def test_recommended_command_frees_the_name_of_a_deleted_private_folder(
     run: Run, node: NodeProcess, diary: str
 ) -> None:
     run("rm", "-ry", diary)
@@ -86,7 +86,7 @@ def test_a_private_folder_gets_a_new_key_by_the_recommended_command(
     assert run("cat", f"{diary}/monday", *there).stdout == b"rain"
 
 
-def test_a_private_folder_with_conflicts_is_deleted_alone_by_the_recommended_command(
+def test_recommended_command_deletes_only_the_private_folder_with_conflicts(
     run: Run, node: NodeProcess, diary: str
 ) -> None:
     neighbour = diary.removesuffix(" diary") + "/file"
@@ -99,7 +99,7 @@ def test_a_private_folder_with_conflicts_is_deleted_alone_by_the_recommended_com
     assert (node.read(diary), node.read(neighbour)) == (None, b"kept")
 
 
-def test_a_private_folder_that_a_snapshot_restore_skips_is_restored_by_the_recommended_command(
+def test_recommended_command_restores_a_private_folder_skipped_by_a_snapshot_restore(
     run: Run, diary: str, there: tuple[str, str]
 ) -> None:
     run("snapshots", "create", "last week", *there)
@@ -109,7 +109,7 @@ def test_a_private_folder_that_a_snapshot_restore_skips_is_restored_by_the_recom
     assert run("cat", f"{diary}/monday", *there).stdout == b"rain"
 
 
-def test_an_invited_person_gets_a_key_for_the_private_folder_by_the_recommended_command(
+def test_recommended_command_creates_a_key_for_the_invitee_of_a_private_folder(
     run: Run, node: NodeProcess, diary: str
 ) -> None:
     node.put("/not-shared")
@@ -120,7 +120,7 @@ def test_an_invited_person_gets_a_key_for_the_private_folder_by_the_recommended_
     assert not node.ask("GET", "/files/not-shared", key).is_success
 
 
-def test_a_sync_whose_private_folder_is_gone_is_ended_by_the_recommended_command(
+def test_recommended_command_ends_a_sync_whose_private_folder_is_gone(
     run: Run, node: NodeProcess, diary: str
 ) -> None:
     run("sync", "my diary", node.url + quote(diary), "--private")
@@ -216,7 +216,7 @@ def test_a_second_profile_with_the_key_is_removed_by_the_recommended_command(
     assert told(run("login", "--list", "--json"))["items"] == []
 
 
-def test_a_removed_link_is_added_again_on_the_node_that_had_it(
+def test_removed_peer_is_added_again_on_the_node_that_had_it(
     run: Run, node: NodeProcess, there: tuple[str, str], tmp_path: Path
 ) -> None:
     with node.admit(tmp_path / "peer") as peer:
@@ -240,7 +240,7 @@ def test_a_node_that_left_gets_a_new_root_key_by_the_recommended_command(
 
 
 @pytest.mark.parametrize("choice", ["keep", "delete"])
-def test_files_deleted_during_an_absence_are_decided_by_the_recommended_command(
+def test_recommended_command_keeps_or_deletes_files_deleted_during_an_absence(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, choice: str
 ) -> None:
     kept = {"/gone", "/docs/gone"} if choice == "keep" else set()
