@@ -60,7 +60,7 @@ def test_a_plain_folder_that_cannot_be_synced_as_private_is_converted_and_synced
     assert node.read(f"{plain}/new") is None
 
 
-def test_what_an_interrupted_renewal_left_is_moved_out_of_the_way(
+def test_leftovers_of_an_interrupted_key_renewal_are_moved_aside(
     run: Run, diary: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AEORSYNC_NEW_PASSPHRASE", "sesame")
@@ -200,7 +200,7 @@ def test_a_folder_is_synced_again_with_a_node_that_left_its_cluster(
         assert node.paths() == {"/docs/plan", "/docs/a", "/docs/b"}
 
 
-def test_a_node_is_kept_or_removed_and_never_the_default_server_in_its_place(
+def test_recommended_leave_commands_target_the_named_node_not_the_default_server(
     run: Run, node: NodeProcess, tmp_path: Path
 ) -> None:
     with NodeProcess(tmp_path / "peer") as peer:
@@ -251,7 +251,7 @@ def test_a_refused_command_works_after_the_recommended_login(
     run(*listing)
 
 
-def test_a_directory_whose_disk_is_gone_for_good_is_synced_again(
+def test_directory_whose_disk_is_permanently_gone_is_synced_again(
     run: Run, node: NodeProcess, plain: str
 ) -> None:
     words = "sync", "my taxes", node.url + quote(plain)
