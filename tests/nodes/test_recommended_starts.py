@@ -75,7 +75,7 @@ def has_file(url: str, key: str | None, path: str) -> bool:
         return client.exists(path)
 
 
-def test_a_user_without_a_server_gets_two_nodes_by_following_the_hint_and_the_banner(
+def test_following_the_hint_and_the_banner_starts_two_nodes(
     run: Run, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     port = free_port()
@@ -100,7 +100,7 @@ def test_the_overview_of_a_single_node_shows_how_to_add_a_second_one(
         wait_until(lambda: has_file(second.url, node.key, "/plan"))
 
 
-def test_a_code_for_a_node_that_is_used_for_a_login_still_joins_by_the_recommended_command(
+def test_node_invitation_misused_for_login_still_joins_by_the_recommended_command(
     run: Run, start: Start, node: NodeProcess
 ) -> None:
     node.put("/plan")
@@ -110,7 +110,7 @@ def test_a_code_for_a_node_that_is_used_for_a_login_still_joins_by_the_recommend
     wait_until(lambda: has_file(second.url, node.key, "/plan"))
 
 
-def test_an_interrupted_move_is_finished_and_the_node_starts_by_the_recommended_commands(
+def test_recommended_commands_finish_an_interrupted_move_and_start_the_node(
     run: Run, start: Start, site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def interrupt(*_: object) -> None:
@@ -160,7 +160,7 @@ def test_a_root_key_that_could_not_be_saved_is_shown_when_the_start_is_repeated(
     run("users", "add", "ada", "--url", again.url, "--key", key)
 
 
-def test_a_node_that_got_a_code_for_a_folder_joins_by_the_recommended_commands(
+def test_node_given_a_folder_invitation_joins_by_the_recommended_commands(
     run: Run, start: Start, node: NodeProcess, tmp_path: Path
 ) -> None:
     node.put("/shared/plan")
