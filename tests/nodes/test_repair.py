@@ -70,7 +70,7 @@ def damage(node: NodeProcess, content: bytes) -> None:
     raise AssertionError
 
 
-def test_entries_lost_on_both_sides_come_back_when_asked_for(nodes: Pair) -> None:
+def test_repair_restores_entries_lost_on_both_nodes(nodes: Pair) -> None:
     a, b = nodes
     for at in range(120):
         a.put(f"/r/file{at:03d}", b"text %d" % at)
@@ -93,7 +93,7 @@ def test_entries_lost_on_both_sides_come_back_when_asked_for(nodes: Pair) -> Non
     assert (again["round_trips"], again["keys_repaired"], again["equal"]) == (1, 0, True)
 
 
-def test_entries_lost_behind_a_nodes_back_come_back_by_themselves(nodes: Pair) -> None:
+def test_silently_lost_entries_are_restored_automatically(nodes: Pair) -> None:
     a, b = nodes
     for at in range(10):
         a.put(f"/s/file{at:03d}", b"text %d" % at)
@@ -123,11 +123,11 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
 
 
 @pytest.mark.parametrize(("query", "status"), [("?peer=12345", 404), ("?peer=x", 400)])
-def test_a_repair_with_nobody_is_refused(nodes: Pair, query: str, status: int) -> None:
+def test_repair_with_an_unknown_or_invalid_peer_is_refused(nodes: Pair, query: str, status: int) -> None:
     assert nodes[0].ask("POST", f"/sync/repair{query}").status_code == status
 
 
-def test_a_peer_that_is_down_is_named(nodes: Pair) -> None:
+def test_repair_reports_an_offline_peer_as_skipped(nodes: Pair) -> None:
     a, b = nodes
     b.stop()
     wait_until(lambda: not is_active(a))
@@ -138,7 +138,7 @@ def test_a_peer_that_is_down_is_named(nodes: Pair) -> None:
     assert reply["root_hash"] == root_of(a)
 
 
-def test_a_repair_fetches_from_a_peer_what_is_damaged_here(nodes: Pair) -> None:
+def test_repair_fetches_damaged_chunks_from_a_peer(nodes: Pair) -> None:
     a, b = nodes
     body = os.urandom(60_000)
     a.put("/precious", body)
