@@ -26,7 +26,7 @@ def allowed(node: NodeProcess) -> str | None:
     return answer.raise_for_status().headers.get("access-control-allow-origin")
 
 
-def test_settings_are_read_again_and_nobody_is_turned_away(tmp_path: Path) -> None:
+def test_settings_reload_without_rejecting_any_request(tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text("")
     with NodeProcess(tmp_path / "node", "--config", str(config)) as node:
@@ -67,7 +67,7 @@ def test_settings_are_read_again_and_nobody_is_turned_away(tmp_path: Path) -> No
         assert node.stop() == 0
 
 
-def test_a_root_key_that_other_settings_call_for_is_shown(tmp_path: Path) -> None:
+def test_root_key_is_shown_when_a_reload_enables_authentication(tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text('[auth]\nmode = "disabled"\n')
     with NodeProcess(tmp_path / "node", "--config", str(config)) as node:
@@ -79,7 +79,7 @@ def test_a_root_key_that_other_settings_call_for_is_shown(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("told", [signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_that_comes_while_it_begins_anew_is_heard(tmp_path: Path, told: int) -> None:
+def test_signal_received_during_a_reload_is_handled(tmp_path: Path, told: int) -> None:
     config = tmp_path / "aeorsync.toml"
     config.write_text("")
     with NodeProcess(tmp_path / "node", "--config", str(config)) as node:
@@ -100,7 +100,7 @@ def test_a_signal_that_comes_while_it_begins_anew_is_heard(tmp_path: Path, told:
             assert node._finish() == 0
 
 
-def test_a_signal_that_changes_nothing_disturbs_nobody(tmp_path: Path) -> None:
+def test_reload_without_changes_keeps_connections_open(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "node") as node,
         node.client() as client,
@@ -113,7 +113,7 @@ def test_a_signal_that_changes_nothing_disturbs_nobody(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("closed", ["while it runs", "while it starts"])
-def test_a_closed_terminal_does_not_end_a_node(tmp_path: Path, closed: str) -> None:
+def test_closed_terminal_does_not_stop_a_node(tmp_path: Path, closed: str) -> None:
     port = free_port()
     command = start_command(tmp_path / "node", port=port)
     ours, its = pty.openpty()
@@ -146,7 +146,7 @@ def test_a_closed_terminal_does_not_end_a_node(tmp_path: Path, closed: str) -> N
         process.wait()
 
 
-def test_a_renewed_certificate_is_shown_and_nobody_is_turned_away_meanwhile(
+def test_renewed_certificate_is_served_without_rejecting_any_connection(
     tmp_path: Path,
 ) -> None:
     authority = Authority(tmp_path, "ours")
