@@ -148,7 +148,7 @@ class Ring:
 
 
 @pytest.mark.timeout(500)
-def test_five_nodes_in_a_ring_survive_everything_with_one_root(tmp_path: Path) -> None:
+def test_five_nodes_in_a_ring_converge_despite_faults(tmp_path: Path) -> None:
     source = random.Random(5)
     with ExitStack() as stack:
         ring = Ring(tmp_path, stack)
