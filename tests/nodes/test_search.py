@@ -26,7 +26,7 @@ def paths(found: dict[str, Any]) -> list[str]:
     return [item["entry"]["path"] for item in found["items"]]
 
 
-def test_linked_nodes_find_together_what_the_asker_may_know(nodes: Pair) -> None:
+def test_cluster_search_returns_only_files_that_the_caller_may_read(nodes: Pair) -> None:
     a, b = nodes
     for path in ("/open/a.txt", "/open/b.txt", "/closed/c.txt"):
         a.put(path, f"the word is in {path}".encode())
@@ -43,7 +43,7 @@ def test_linked_nodes_find_together_what_the_asker_may_know(nodes: Pair) -> None
     assert found["items"][0]["entry"]["effective_permissions"] == "-r--l---"
 
 
-def test_a_node_that_does_not_search_is_named(tmp_path: Path) -> None:
+def test_node_with_search_disabled_is_reported_as_unanswered(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "a", "--name", "a") as a,
         a.admit(tmp_path / "b", "--name", "b", "--search", "off") as b,
@@ -59,7 +59,7 @@ def test_a_node_that_does_not_search_is_named(tmp_path: Path) -> None:
         assert (silent["name"], silent["reason"]) == (None, "it did not answer")
 
 
-def test_a_node_goes_on_with_its_index_and_removes_it_when_told_to(tmp_path: Path) -> None:
+def test_index_survives_a_restart_and_is_removed_when_search_is_disabled(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "data") as node:
         node.put("/a.txt", b"a word")
         node.put("/broken.pdf", b"no document")
@@ -80,7 +80,7 @@ def test_a_node_goes_on_with_its_index_and_removes_it_when_told_to(tmp_path: Pat
         assert node.get("/sync/status")["search"] is None
 
 
-def test_texts_that_only_some_nodes_keep_are_found_on_all(nodes: Pair) -> None:
+def test_text_stored_on_only_some_nodes_is_found_from_all(nodes: Pair) -> None:
     def found(node: NodeProcess, **query: str) -> set[str]:
         return set(paths(find(node, "title", **query)))
 
@@ -155,7 +155,7 @@ def write(node: NodeProcess, paths: list[str], data: bytes = b"x") -> None:
         node.put(path, data)
 
 
-def test_writes_at_other_nodes_are_told_once_through_cuts(three: list[NodeProcess]) -> None:
+def test_writes_on_other_nodes_are_reported_once_across_disconnects(three: list[NodeProcess]) -> None:
     a, b, c = three
     write(a, ["/cut/first"])
     relay = Relay(a.port)
@@ -184,7 +184,7 @@ def test_writes_at_other_nodes_are_told_once_through_cuts(three: list[NodeProces
     relay.close()
 
 
-def test_a_killed_node_costs_no_change(three: list[NodeProcess]) -> None:
+def test_live_query_misses_no_change_when_a_node_is_killed(three: list[NodeProcess]) -> None:
     a, b, c = three
     write(a, ["/killed/0"])
     listener = Listener(a.url, a.key, "/killed")
