@@ -78,7 +78,7 @@ def test_a_service_has_https_search_and_peers(node: Service, tmp_path: Path) -> 
         assert other.stop() == 0
 
 
-def test_a_service_takes_every_setting(tmp_path: Path) -> None:
+def test_service_accepts_every_setting(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "authority")
     cert, key = authority.issue("127.0.0.1")[1::2]
     (tmp_path / "bucket.json").write_text(
@@ -116,7 +116,7 @@ def test_a_service_takes_every_setting(tmp_path: Path) -> None:
                 assert node.stop() == 0
 
 
-def test_a_unit_of_before_costs_what_it_refuses_and_nothing_else(
+def test_older_unit_without_netlink_causes_a_warning_but_the_node_works(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     unit = tmp_path / "old.service"
@@ -128,7 +128,7 @@ def test_a_unit_of_before_costs_what_it_refuses_and_nothing_else(
         wait_until(lambda: finds(node, "banana"))
 
 
-def test_folders_are_kept_under_the_rules_of_their_unit(tmp_path: Path) -> None:
+def test_folders_sync_under_the_restrictions_of_their_unit(tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     notes.mkdir()
     (notes / "a.txt").write_text("1")
