@@ -70,7 +70,7 @@ def site(tmp_path: Path, database: Server) -> Iterator[Site]:
         yield site
 
 
-def test_a_drill_with_the_real_bucket_takes_nothing_from_the_real_node(site: Site) -> None:
+def test_restore_drill_on_the_real_bucket_deletes_nothing_from_the_real_node(site: Site) -> None:
     real = site.node("real")
     real.put("/film", FILM)
     real.stop()
@@ -89,7 +89,7 @@ def test_a_drill_with_the_real_bucket_takes_nothing_from_the_real_node(site: Sit
     assert real.read("/film") == FILM
 
 
-def test_a_database_without_a_locale_tells_all_processes_what_one_wrote(site: Site) -> None:
+def test_database_without_a_locale_works_for_all_processes(site: Site) -> None:
     site.create("plain", "TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'")
     first = site.node("first", "plain")
     other = site.node("other", "plain")
@@ -98,7 +98,7 @@ def test_a_database_without_a_locale_tells_all_processes_what_one_wrote(site: Si
             assert node.ask("GET", path).status_code == 200, path
 
 
-def test_a_bucket_that_hangs_holds_up_only_who_needs_it(site: Site) -> None:
+def test_hanging_bucket_blocks_only_the_requests_that_need_it(site: Site) -> None:
     first = site.node("first")
     first.put("/film", FILM)
     first.put("/small", b"x")
@@ -120,7 +120,7 @@ def test_a_bucket_that_hangs_holds_up_only_who_needs_it(site: Site) -> None:
         assert client.get("/files/film").content == FILM
 
 
-def test_what_a_proxy_hides_is_not_lost_and_what_is_lost_may_come_again(site: Site) -> None:
+def test_objects_hidden_by_a_proxy_are_not_lost_and_lost_ones_can_be_uploaded_again(site: Site) -> None:
     first = site.node("first")
     first.put("/film", FILM)
     node = site.node("second")  # which has none of the file cached
@@ -140,7 +140,7 @@ def test_what_a_proxy_hides_is_not_lost_and_what_is_lost_may_come_again(site: Si
         assert client.get("/files/film").content == FILM
 
 
-def test_the_second_machine_needs_the_identity_file_and_a_new_key_a_node_that_rests(
+def test_second_machine_needs_the_identity_file_and_key_import_needs_a_stopped_node(
     site: Site, tmp_path: Path
 ) -> None:
     def refused() -> str:
@@ -167,7 +167,7 @@ def test_the_second_machine_needs_the_identity_file_and_a_new_key_a_node_that_re
     assert first.paths() == set()
 
 
-def test_both_servers_are_reached_by_tls_and_only_if_they_prove_who_they_are(
+def test_database_and_bucket_use_tls_with_certificate_verification(
     tmp_path: Path,
 ) -> None:
     authority = Authority(tmp_path, "ca")
