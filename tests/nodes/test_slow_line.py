@@ -33,7 +33,7 @@ def reads(path: Path, data: bytes) -> bool:
     return path.is_file() and path.read_bytes() == data
 
 
-def test_a_note_never_waits_for_a_film_and_nobody_says_in_sync_meanwhile(
+def test_small_files_overtake_a_large_transfer_and_the_status_stays_waiting(
     node: NodeProcess, keeper: Keeper
 ) -> None:
     with Relay(node.port, RATE) as line, keeper("far", line.url) as far, keeper("near") as near:
@@ -58,7 +58,7 @@ def test_a_note_never_waits_for_a_film_and_nobody_says_in_sync_meanwhile(
         assert far.aeorsync("sync", "status").returncode == 0
 
 
-def test_a_sync_ends_though_the_rules_change_while_large_files_travel(
+def test_sync_finishes_although_ignore_rules_change_during_large_transfers(
     node: NodeProcess, keeper: Keeper
 ) -> None:
     with Relay(node.port, 2 * RATE) as line, keeper("a", line.url) as a, keeper("b") as b:
@@ -75,7 +75,7 @@ def test_a_sync_ends_though_the_rules_change_while_large_files_travel(
         wait_until((b.root / "film").exists)
 
 
-def test_a_film_that_nobody_is_to_have_any_more_does_not_travel_on(
+def test_large_transfer_is_cancelled_when_the_file_is_deleted_or_ignored(
     node: NodeProcess, keeper: Keeper
 ) -> None:
     with Relay(node.port) as line, keeper("far", line.url) as far, keeper("near") as near:
@@ -101,7 +101,7 @@ def on_its_way(folder: FolderProcess, name: str) -> bool:
     return standing["state"] == "waiting" and name in {one["path"] for one in standing["late"]}
 
 
-def test_a_log_that_is_written_to_all_the_time_arrives_every_few_seconds(keeper: Keeper) -> None:
+def test_continuously_written_log_syncs_every_few_seconds(keeper: Keeper) -> None:
     with keeper("a") as a, keeper("b") as b:
         a.start()
         b.start()
@@ -128,7 +128,7 @@ def test_a_log_that_is_written_to_all_the_time_arrives_every_few_seconds(keeper:
         wait_until(lambda: reads(b.root / "log", whole))
 
 
-def test_an_ignored_log_that_is_written_to_all_the_time_is_nothing_that_waits(
+def test_continuously_written_ignored_log_does_not_leave_the_folder_waiting(
     keeper: Keeper,
 ) -> None:
     with keeper("a") as a:
@@ -146,7 +146,7 @@ def test_an_ignored_log_that_is_written_to_all_the_time_is_nothing_that_waits(
         assert sum(event["event"] == "pass-started" for event in a.events()) <= passes + 2
 
 
-def test_what_a_program_here_is_writing_to_is_told_to_be_old(keeper: Keeper) -> None:
+def test_file_open_for_writing_is_reported_as_waiting_instead_of_replaced(keeper: Keeper) -> None:
     with keeper("a") as a, keeper("b") as b:
         (a.root / "sheet").write_text("old")
         a.once()
