@@ -59,7 +59,7 @@ def test_the_root_key_is_not_printed_into_the_journal(tmp_path: Path) -> None:
         assert client.get("/files/").status_code == 200
 
 
-def test_a_person_sees_what_to_do_next(tmp_path: Path) -> None:
+def test_start_banner_shows_the_next_steps(tmp_path: Path) -> None:
     command = start_command(tmp_path / "a")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         shown = ""
@@ -112,7 +112,7 @@ def test_a_wrong_join_token_is_refused_and_leaves_no_folder(
     assert node.peers() == []
 
 
-def test_a_join_target_that_does_not_answer_leaves_no_folder(tmp_path: Path) -> None:
+def test_unreachable_join_target_leaves_no_folder(tmp_path: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     flags = ("--join", url, "--join-token", "aeor_k_x")
 
@@ -120,7 +120,7 @@ def test_a_join_target_that_does_not_answer_leaves_no_folder(tmp_path: Path) -> 
     assert not (tmp_path / "b").exists()
 
 
-def test_a_service_goes_on_trying_to_join_until_the_cluster_is_there(tmp_path: Path) -> None:
+def test_service_retries_the_join_until_the_cluster_is_reachable(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as a:
         a.stop()
         token = {"AEORSYNC_JOIN_TOKEN": a.key or ""}
@@ -156,7 +156,7 @@ def test_a_damaged_database_is_named(tmp_path: Path) -> None:
     assert "meta.sqlite3" in refused_start(Exit.DATA_UNUSABLE, node.data)
 
 
-def test_a_first_start_that_was_cut_short_is_made_up_for(tmp_path: Path) -> None:
+def test_interrupted_first_start_is_completed_by_the_next(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     Database(tmp_path / "a" / "meta.sqlite3").close()
     with NodeProcess(tmp_path / "a") as node:
@@ -187,7 +187,7 @@ def test_an_identity_file_holds_the_keys(tmp_path: Path) -> None:
         assert other.ask("GET", "/files/", node.key).status_code == 200
 
 
-def test_a_stop_lets_what_is_under_way_finish_and_ends_event_streams(tmp_path: Path) -> None:
+def test_stop_finishes_requests_in_progress_and_ends_event_streams(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node, node.client() as client:
         with client.stream("GET", "/system/events") as events:
             lines = events.iter_lines()
