@@ -47,7 +47,7 @@ def reason_of(asker: NodeProcess, address: str) -> str:
     return str(link()["reason"])
 
 
-def test_two_nodes_by_https_become_one_cluster_and_stay_equal(
+def test_two_nodes_form_a_cluster_and_sync_over_https(
     first: NodeProcess, ours: Authority, tmp_path: Path
 ) -> None:
     joining = first.joining
@@ -65,7 +65,7 @@ def test_two_nodes_by_https_become_one_cluster_and_stay_equal(
         first.told("DELETE", f"/sync/peers/{second.node_id}")
 
 
-def test_who_joins_believes_no_wrong_certificate_and_leaves_nothing_behind(
+def test_join_rejects_an_untrusted_certificate_and_leaves_no_folder(
     first: NodeProcess, tmp_path: Path
 ) -> None:
     flags = ("--cluster-ca", str(Authority(tmp_path, "others").file), *first.joining)
@@ -74,7 +74,7 @@ def test_who_joins_believes_no_wrong_certificate_and_leaves_nothing_behind(
 
 
 @pytest.mark.parametrize("content", [None, b"", b"no certificate"])
-def test_a_file_without_authorities_is_refused_at_start(
+def test_ca_file_without_certificates_is_refused_at_start(
     tmp_path: Path, content: bytes | None
 ) -> None:
     file = tmp_path / "ca.pem"
@@ -84,7 +84,7 @@ def test_a_file_without_authorities_is_refused_at_start(
     assert not (tmp_path / "a").exists()
 
 
-def test_a_wrong_certificate_is_the_links_reason(ours: Authority, tmp_path: Path) -> None:
+def test_peer_connection_reports_why_a_certificate_is_invalid(ours: Authority, tmp_path: Path) -> None:
     faults = {
         "has expired": ours.issue(HERE, timedelta(-1)),
         "for another host": ours.issue("elsewhere.example"),
@@ -98,7 +98,7 @@ def test_a_wrong_certificate_is_the_links_reason(ours: Authority, tmp_path: Path
             assert words in reason
 
 
-def test_an_unknown_authority_and_a_mistaken_scheme_are_named(
+def test_unknown_certificate_authority_and_wrong_scheme_are_explained(
     first: NodeProcess, node: NodeProcess
 ) -> None:
     assert "not trusted here; give that authority by --cluster-ca" in reason_of(node, first.url)
@@ -112,7 +112,7 @@ def test_an_unknown_authority_and_a_mistaken_scheme_are_named(
 AUTO = ("--tls", "auto")
 
 
-def test_a_cluster_with_certificates_of_its_own_shuts_out_and_takes_back_a_node(
+def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "a", *AUTO) as a:
@@ -155,7 +155,7 @@ def test_a_cluster_with_certificates_of_its_own_shuts_out_and_takes_back_a_node(
             settle(a, b)
 
 
-def test_links_follow_when_all_nodes_change_to_https_at_once(tmp_path: Path) -> None:
+def test_peer_connections_follow_when_all_nodes_switch_to_https_together(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         for node in (a, b):
             node.stop()
