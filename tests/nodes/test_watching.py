@@ -65,7 +65,7 @@ def cycles_of(nodes: Pair, *paths: tuple[str, bytes]) -> list[dict[str, Any]]:
     return [row for row in pulls(b) if row["id"] > last]
 
 
-def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
+def test_history_counts_the_files_and_bytes_of_each_cycle(nodes: Pair) -> None:
     a, b = nodes
     body = bytes(range(256)) * 4
     many = cycles_of(nodes, *((f"/many/{n}", b"%d" % n + body) for n in range(20)))
@@ -90,7 +90,7 @@ def test_history_counts_what_each_cycle_brought(nodes: Pair) -> None:
     assert metric(b, "cycles_total", result="success", direction="pull") == len(pulls(b))
 
 
-def test_an_idle_pair_is_in_step_and_stays_healthy(nodes: Pair) -> None:
+def test_idle_pair_is_in_sync_and_stays_healthy(nodes: Pair) -> None:
     rest(nodes)
     good = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
     wait_until(lambda: nodes[1].get("/sync/health") == good)
@@ -101,7 +101,7 @@ def test_an_idle_pair_is_in_step_and_stays_healthy(nodes: Pair) -> None:
     assert len(pulls(nodes[1])) == before
 
 
-def test_a_live_client_hears_of_cycles(nodes: Pair) -> None:
+def test_event_stream_reports_completed_cycles(nodes: Pair) -> None:
     a, b = nodes
     rest(nodes)
     path = "/system/events?events=syncs_completed"
@@ -119,7 +119,7 @@ def test_a_live_client_hears_of_cycles(nodes: Pair) -> None:
     assert payload["operations_applied"] == 1
 
 
-def test_health_and_metrics_tell_of_a_peer_that_dies_and_comes_back(nodes: Pair) -> None:
+def test_health_and_metrics_report_a_peer_that_dies_and_returns(nodes: Pair) -> None:
     a, b = nodes
     rest(nodes)
     a.kill()
@@ -135,7 +135,7 @@ def test_health_and_metrics_tell_of_a_peer_that_dies_and_comes_back(nodes: Pair)
     assert metric(b, "peer_state", state="active") == 1
 
 
-def test_a_cycle_that_kill_9_cuts_short_has_failed_at_the_next_start(nodes: Pair) -> None:
+def test_cycle_interrupted_by_kill_9_is_marked_failed_at_the_next_start(nodes: Pair) -> None:
     a, b = nodes
     await_links(b)
     rest(nodes)
@@ -157,7 +157,7 @@ def test_a_cycle_that_kill_9_cuts_short_has_failed_at_the_next_start(nodes: Pair
     wait_until(lambda: history(b)[0]["id"] > row["id"])
 
 
-def test_a_damaged_ledger_stops_no_node(node: NodeProcess) -> None:
+def test_damaged_ledger_does_not_stop_a_node(node: NodeProcess) -> None:
     node.stop()
     (node.data / "ledger.sqlite3").write_bytes(b"no database" * 500)
     node.start()
@@ -182,7 +182,7 @@ def changes(node: NodeProcess, direction: str) -> list[dict[str, Any]]:
     ]
 
 
-def test_who_gave_files_has_a_row_like_who_took_them(tmp_path: Path) -> None:
+def test_sender_and_receiver_record_matching_history_rows(tmp_path: Path) -> None:
     with pair(tmp_path, "--auto-sync", "off") as (a, b):
         for number in range(5):
             a.put(f"/{number}", os.urandom(10_000))
@@ -224,7 +224,7 @@ def stop(node: NodeProcess) -> Any:
     return node.post(f"/sync/stop?peer={peer_of(node)['node_id']}")
 
 
-def test_a_pull_is_watched_stopped_and_gone_on_with(tmp_path: Path) -> None:
+def test_pull_is_monitored_stopped_and_resumed(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         b.change(a, enabled=False)
         bodies = {f"/d/{number}": os.urandom(SIZE) for number in range(FILES)}
@@ -258,7 +258,7 @@ def test_a_pull_is_watched_stopped_and_gone_on_with(tmp_path: Path) -> None:
         assert sum(row["bytes"] for row in history(b)) < SIZE * (FILES + 1)
 
 
-def test_a_push_is_listed_once_on_each_side_watched_and_stopped(tmp_path: Path) -> None:
+def test_push_is_listed_once_on_each_side_monitored_and_stopped(tmp_path: Path) -> None:
     with hidden_pair(tmp_path) as (a, b):
         for number in range(3):
             b.put(f"/{number}", os.urandom(10_000))
@@ -279,7 +279,7 @@ def test_a_push_is_listed_once_on_each_side_watched_and_stopped(tmp_path: Path) 
         assert a.read("/out") == body
 
 
-def test_a_frozen_node_is_suspected_fails_and_is_there_again_and_blames_nobody(
+def test_frozen_node_is_suspected_fails_and_recovers_without_suspecting_its_peer(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path, AEORSYNC_FAILURE_DETECTOR="confirmation_s=2") as (a, b):
