@@ -14,7 +14,7 @@ from tests.support.nodes import NodeProcess, pair, settle
 SUITES = {"basic": 16, "copymove": 13, "props": 30, "locks": 41, "http": 4}
 
 
-def test_a_node_passes_the_test_suite_of_webdav_servers(node: NodeProcess, tmp_path: Path) -> None:
+def test_node_passes_the_litmus_webdav_suite(node: NodeProcess, tmp_path: Path) -> None:
     if shutil.which("litmus") is None and os.environ.get("TEST_SERVERS") != "required":
         pytest.skip("litmus is not installed")
     command = ["litmus", f"{node.url}/dav/", "anybody", node.key or ""]
@@ -23,7 +23,7 @@ def test_a_node_passes_the_test_suite_of_webdav_servers(node: NodeProcess, tmp_p
     assert {name: int(count) for name, count in passed} == SUITES, done.stdout
 
 
-def test_headers_are_spelled_as_some_clients_want_them(node: NodeProcess) -> None:
+def test_header_names_use_the_case_that_some_clients_require(node: NodeProcess) -> None:
     connection = HTTPConnection("127.0.0.1", node.port)
     fields = {"Authorization": f"Bearer {node.key}"}
     names = set()
@@ -36,7 +36,7 @@ def test_headers_are_spelled_as_some_clients_want_them(node: NodeProcess) -> Non
     assert {"DAV", "ETag"} <= names
 
 
-def test_a_name_whose_number_sign_is_not_encoded_never_means_its_folder(node: NodeProcess) -> None:
+def test_unencoded_number_sign_in_a_name_never_deletes_its_parent_folder(node: NodeProcess) -> None:
     with node.client() as client:
         client.put("/files/songs/%231.mp3", content=b"1").raise_for_status()
         connection = HTTPConnection("127.0.0.1", node.port)
@@ -48,7 +48,7 @@ def test_a_name_whose_number_sign_is_not_encoded_never_means_its_folder(node: No
         assert client.get("/files/songs/%231.mp3").content == b"1"
 
 
-def test_what_a_key_has_read_is_known_after_a_restart_and_on_other_nodes(tmp_path: Path) -> None:
+def test_versions_read_by_a_key_are_remembered_across_restarts_and_nodes(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         paths = ("/here", "/there", "/read-twice")
         for path in paths:
