@@ -69,7 +69,7 @@ BODIES: Final[tuple[tuple[str, str, Callable[[str], Any], bool], ...]] = (
 
 
 @pytest.mark.parametrize("prefix", URLS)
-def test_a_url_keeps_or_refuses_a_name(call: Browser, prefix: str) -> None:
+def test_names_in_urls_are_accepted_or_rejected_as_specified(call: Browser, prefix: str) -> None:
     told = []
     for name in NAMES:
         if name.verdict is Verdict.TIDIED:
@@ -82,7 +82,7 @@ def test_a_url_keeps_or_refuses_a_name(call: Browser, prefix: str) -> None:
     assert wrong(told) == []
 
 
-def test_what_was_kept_comes_back_byte_for_byte(call: Browser) -> None:
+def test_accepted_names_round_trip_byte_for_byte(call: Browser) -> None:
     for name in KEPT:
         call.raw("PUT", b"/files/" + name.escaped, name.raw)
     for name in KEPT:
@@ -98,7 +98,7 @@ def test_what_was_kept_comes_back_byte_for_byte(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("way", BODIES, ids=range(len(BODIES)))
-def test_a_body_keeps_or_refuses_a_name(
+def test_names_in_request_bodies_are_accepted_or_rejected_as_specified(
     call: Browser, way: tuple[str, str, Callable[[str], Any], bool]
 ) -> None:
     method, url, shape, takes_slash = way
@@ -116,7 +116,7 @@ def test_a_body_keeps_or_refuses_a_name(
     assert wrong(told) == []
 
 
-def test_a_question_about_a_name_is_answered_or_refused(call: Browser) -> None:
+def test_names_in_query_strings_are_accepted_or_rejected_as_specified(call: Browser) -> None:
     told = []
     for name in NAMES:
         if not name.is_text or len(name.escaped) > 20_000:
@@ -145,7 +145,7 @@ def peer_names() -> list[Name]:
     ]
 
 
-def test_a_peer_that_tells_of_a_name_is_believed_or_not() -> None:
+def test_names_from_a_peer_are_accepted_or_rejected_as_specified() -> None:
     ours, theirs = memory_repository(1), memory_repository(2)
     theirs.store_small(BODY)
     wanted = {"/" + name.text for name in peer_names() if name.verdict is Verdict.KEPT}
@@ -156,7 +156,7 @@ def test_a_peer_that_tells_of_a_name_is_believed_or_not() -> None:
     assert report.problem_count == len(peer_names()) - len(wanted)
 
 
-def test_an_archive_that_holds_a_name_is_imported_or_refused(tmp_path: Path) -> None:
+def test_names_in_an_archive_are_imported_or_rejected_as_specified(tmp_path: Path) -> None:
     told = []
     for number, name in enumerate(peer_names()):
         made = ArchiveEncoder()
@@ -178,7 +178,7 @@ def test_an_archive_that_holds_a_name_is_imported_or_refused(tmp_path: Path) -> 
     assert wrong(told) == []
 
 
-def test_an_aeordb_node_that_tells_of_a_name_is_believed_or_not() -> None:
+def test_names_from_an_aeordb_node_are_accepted_or_rejected_as_specified() -> None:
     told = []
     for name in NAMES:
         if not name.is_text:
@@ -194,7 +194,7 @@ def test_an_aeordb_node_that_tells_of_a_name_is_believed_or_not() -> None:
     assert wrong(told) == []
 
 
-def test_a_folder_client_sends_and_takes_the_same_names() -> None:
+def test_folder_client_accepts_the_same_names_as_the_server() -> None:
     told = []
     for name in NAMES:
         if name.text.endswith("/"):
@@ -205,7 +205,7 @@ def test_a_folder_client_sends_and_takes_the_same_names() -> None:
     assert wrong(told) == []
 
 
-def test_a_glob_that_is_made_of_a_name_matches_it_and_no_other() -> None:
+def test_escaped_name_as_a_glob_matches_only_that_name() -> None:
     for name in KEPT:
         escaped = "".join(f"\\{char}" if char in "*?[]{}!\\,^-" else char for char in name.text)
         if len(escaped.encode()) > 1000:
@@ -214,6 +214,6 @@ def test_a_glob_that_is_made_of_a_name_matches_it_and_no_other() -> None:
         assert [one.text for one in KEPT if found.matches("/" + one.text)] == [name.text]
 
 
-def test_what_is_kept_is_a_key_and_a_path_and_nothing_gets_lost_between() -> None:
+def test_accepted_names_convert_to_tree_keys_without_loss() -> None:
     for name in KEPT:
         assert to_key(parse("/" + name.text)) == name.as_key
