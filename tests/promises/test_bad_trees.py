@@ -91,7 +91,7 @@ def test_one_name_twice_in_a_batch_is_refused(call: Browser, one: str, other: st
 
 @pytest.mark.parametrize("upper", ["file", "link"])
 @pytest.mark.parametrize("lower", MAKERS)
-def test_nothing_is_put_below_what_the_same_batch_makes_no_folder(
+def test_entry_below_a_file_or_symlink_from_the_same_batch_is_rejected(
     call: Browser, upper: str, lower: str
 ) -> None:
     before = shape(call)
@@ -102,7 +102,7 @@ def test_nothing_is_put_below_what_the_same_batch_makes_no_folder(
 
 @pytest.mark.parametrize("parent", ["/f", "/l", "/gone"])
 @pytest.mark.parametrize("kind", MAKERS)
-def test_nothing_is_put_below_a_file_or_a_link(call: Browser, parent: str, kind: str) -> None:
+def test_entry_below_an_existing_file_or_symlink_is_rejected(call: Browser, parent: str, kind: str) -> None:
     status = call("POST", "/blobs/commit", json=MAKERS[kind](f"{parent}/m/n")).status_code
     assert status == (200 if parent == "/gone" else 409)
     assert is_tree(shape(call))
@@ -132,7 +132,7 @@ def swaps() -> Iterator[tuple[str, dict[str, Any], int]]:
 @pytest.mark.parametrize(
     ("name", "batch", "expected"), [*swaps()], ids=lambda part: str(part)[:40]
 )
-def test_what_takes_the_place_of_something_else(
+def test_replacing_or_deleting_an_entry_keeps_the_tree_valid(
     call: Browser, name: str, batch: dict[str, Any], expected: int
 ) -> None:
     before = shape(call)
@@ -163,7 +163,7 @@ TARGETS: Final = {
 """A symlink target is only data. A target outside the tree is never followed."""
 
 
-def test_a_link_is_kept_as_it_is_or_refused_and_leads_nowhere_outside(call: Browser) -> None:
+def test_symlink_target_is_stored_verbatim_or_rejected_and_never_escapes_the_tree(call: Browser) -> None:
     for target, expected in TARGETS.items():
         by_commit = call("POST", "/blobs/commit", json=link("/n", target)).status_code
         call("DELETE", "/files/n")
@@ -176,7 +176,7 @@ def test_a_link_is_kept_as_it_is_or_refused_and_leads_nowhere_outside(call: Brow
         call("DELETE", "/files/n")
 
 
-def test_links_that_lead_in_circles_or_on_and_on_are_followed_only_so_far(call: Browser) -> None:
+def test_symlink_loops_and_long_chains_are_followed_only_to_a_limit(call: Browser) -> None:
     for at in range(60):
         assert (
             call("POST", "/blobs/commit", json=link(f"/chain{at}", f"/chain{at + 1}")).status_code
@@ -195,7 +195,7 @@ NUMBERS: Final = {
 }
 
 
-def test_numbers_at_the_edges(call: Browser) -> None:
+def test_boundary_values_of_mtime_and_size(call: Browser) -> None:
     for field, some in NUMBERS.items():
         for number, expected in some.items():
             batch = file("/n", **{field: number})
@@ -208,7 +208,7 @@ NO_MODES: Final = ("7777", "4755", "0o755", "-1", "999", "1e3", "\u0667\u0665\u0
 NO_TIMES: Final = ("1e400", "inf", "nan", "-", "1.0000001", "9" * 17, "0x1", "1_0")
 
 
-def test_what_is_no_number_no_mode_and_no_time_is_refused(call: Browser) -> None:
+def test_invalid_numbers_modes_and_times_are_rejected(call: Browser) -> None:
     for field, number in itertools.product(NUMBERS, NO_NUMBERS):
         if field == "mtime_ns" and number.isdigit():
             continue  # a time far in the future is clamped
@@ -244,7 +244,7 @@ HASHES: Final = {
 }
 
 
-def test_a_file_of_chunks_that_are_none_is_refused(call: Browser) -> None:
+def test_file_with_invalid_or_unknown_chunk_hashes_is_rejected(call: Browser) -> None:
     for name, chunks in HASHES.items():
         body = {"files": [{"path": "/n", "chunks": chunks}]}
         status = call("POST", "/blobs/commit", json=body).status_code
