@@ -20,7 +20,9 @@ def tell(node: NodeProcess, path: str, body: object = None) -> httpx.Response:
     return node.ask("POST", f"{CLUSTER}/{path}", json=body)
 
 
-def test_replication_is_monitored_stopped_and_restarted_through_the_console_api(nodes: Pair) -> None:
+def test_replication_is_monitored_stopped_and_restarted_through_the_console_api(
+    nodes: Pair,
+) -> None:
     a, b = nodes
     b.change(a, label="west", bandwidth_limit=500)
     body = os.urandom(4_000_000)

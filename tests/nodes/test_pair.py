@@ -58,7 +58,9 @@ def test_event_stream_of_one_node_reports_writes_on_the_other(nodes: Pair) -> No
     assert paths == ["/heard", "/heard/news.txt"]
 
 
-def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(tmp_path: Path) -> None:
+def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
+    tmp_path: Path,
+) -> None:
     with pair(tmp_path) as (a, b):
         for name in ("both", "delete-a", "delete-b", "same", "renamed", "kind"):
             a.put(f"/{name}", b"base")

@@ -285,7 +285,9 @@ def test_plain_http_requests_use_the_forward_proxy_and_its_credentials(
     assert b"Proxy-Authorization: Basic YWRhOnNlIGNyZXQ=" in proxy.heads[0]
 
 
-def test_watched_folder_receives_changes_through_a_forward_proxy(node: NodeProcess, tmp_path: Path) -> None:
+def test_watched_folder_receives_changes_through_a_forward_proxy(
+    node: NodeProcess, tmp_path: Path
+) -> None:
     with ForwardProxy({BEHIND: "127.0.0.1"}) as proxy:
         url = f"http://{BEHIND}:{node.port}/notes"
         folder = FolderProcess(tmp_path, "f", url, node.key or "")

@@ -59,7 +59,9 @@ def test_manually_triggered_push_finishes_before_the_response(nodes: Pair) -> No
     assert b.ask("POST", "/sync/trigger?peer=5").status_code == 404
 
 
-def test_kills_during_a_push_leave_no_partial_file_and_the_next_push_resumes(tmp_path: Path) -> None:
+def test_kills_during_a_push_leave_no_partial_file_and_the_next_push_resumes(
+    tmp_path: Path,
+) -> None:
     body = os.urandom(24_000_000)
     with hidden_pair(tmp_path) as (a, b):
         wait_until(lambda: state_of(b)["last_push_at"] is not None)

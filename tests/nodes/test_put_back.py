@@ -114,7 +114,9 @@ def test_new_node_need_not_wait_for_a_node_that_was_isolated_for_long(tmp_path: 
             wait_until(lambda: new.read("/kept"))
 
 
-def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(tmp_path: Path) -> None:
+def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(
+    tmp_path: Path,
+) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/gone")
         settle(a, b)
@@ -130,7 +132,9 @@ def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(t
         assert a.paths() == set()
 
 
-def test_filtered_member_allows_tombstone_expiry_and_its_old_backup_needs_a_decision(tmp_path: Path) -> None:
+def test_filtered_member_allows_tombstone_expiry_and_its_old_backup_needs_a_decision(
+    tmp_path: Path,
+) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         terms = {"sync_paths": ["/docs"]}
         b.told("PATCH", f"/sync/peers/{a.node_id}", json=terms)

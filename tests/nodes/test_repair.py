@@ -123,7 +123,9 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
 
 
 @pytest.mark.parametrize(("query", "status"), [("?peer=12345", 404), ("?peer=x", 400)])
-def test_repair_with_an_unknown_or_invalid_peer_is_refused(nodes: Pair, query: str, status: int) -> None:
+def test_repair_with_an_unknown_or_invalid_peer_is_refused(
+    nodes: Pair, query: str, status: int
+) -> None:
     assert nodes[0].ask("POST", f"/sync/repair{query}").status_code == status
 
 

@@ -155,7 +155,9 @@ def write(node: NodeProcess, paths: list[str], data: bytes = b"x") -> None:
         node.put(path, data)
 
 
-def test_writes_on_other_nodes_are_reported_once_across_disconnects(three: list[NodeProcess]) -> None:
+def test_writes_on_other_nodes_are_reported_once_across_disconnects(
+    three: list[NodeProcess],
+) -> None:
     a, b, c = three
     write(a, ["/cut/first"])
     relay = Relay(a.port)

@@ -120,7 +120,9 @@ def test_hanging_bucket_blocks_only_the_requests_that_need_it(site: Site) -> Non
         assert client.get("/files/film").content == FILM
 
 
-def test_objects_hidden_by_a_proxy_are_not_lost_and_lost_ones_can_be_uploaded_again(site: Site) -> None:
+def test_objects_hidden_by_a_proxy_are_not_lost_and_lost_ones_can_be_uploaded_again(
+    site: Site,
+) -> None:
     first = site.node("first")
     first.put("/film", FILM)
     node = site.node("second")  # which has none of the file cached

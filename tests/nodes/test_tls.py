@@ -84,7 +84,9 @@ def test_ca_file_without_certificates_is_refused_at_start(
     assert not (tmp_path / "a").exists()
 
 
-def test_peer_connection_reports_why_a_certificate_is_invalid(ours: Authority, tmp_path: Path) -> None:
+def test_peer_connection_reports_why_a_certificate_is_invalid(
+    ours: Authority, tmp_path: Path
+) -> None:
     faults = {
         "has expired": ours.issue(HERE, timedelta(-1)),
         "for another host": ours.issue("elsewhere.example"),

@@ -36,7 +36,9 @@ def test_header_names_use_the_case_that_some_clients_require(node: NodeProcess) 
     assert {"DAV", "ETag"} <= names
 
 
-def test_unencoded_number_sign_in_a_name_never_deletes_its_parent_folder(node: NodeProcess) -> None:
+def test_unencoded_number_sign_in_a_name_never_deletes_its_parent_folder(
+    node: NodeProcess,
+) -> None:
     with node.client() as client:
         client.put("/files/songs/%231.mp3", content=b"1").raise_for_status()
         connection = HTTPConnection("127.0.0.1", node.port)

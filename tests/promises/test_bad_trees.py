@@ -102,7 +102,9 @@ def test_entry_below_a_file_or_symlink_from_the_same_batch_is_rejected(
 
 @pytest.mark.parametrize("parent", ["/f", "/l", "/gone"])
 @pytest.mark.parametrize("kind", MAKERS)
-def test_entry_below_an_existing_file_or_symlink_is_rejected(call: Browser, parent: str, kind: str) -> None:
+def test_entry_below_an_existing_file_or_symlink_is_rejected(
+    call: Browser, parent: str, kind: str
+) -> None:
     status = call("POST", "/blobs/commit", json=MAKERS[kind](f"{parent}/m/n")).status_code
     assert status == (200 if parent == "/gone" else 409)
     assert is_tree(shape(call))
@@ -163,7 +165,9 @@ TARGETS: Final = {
 """A symlink target is only data. A target outside the tree is never followed."""
 
 
-def test_symlink_target_is_stored_verbatim_or_rejected_and_never_escapes_the_tree(call: Browser) -> None:
+def test_symlink_target_is_stored_verbatim_or_rejected_and_never_escapes_the_tree(
+    call: Browser,
+) -> None:
     for target, expected in TARGETS.items():
         by_commit = call("POST", "/blobs/commit", json=link("/n", target)).status_code
         call("DELETE", "/files/n")

@@ -56,7 +56,7 @@ def act(nodes: list[Repository], step: Step, number: int) -> bytes | None:
 
 @settings(max_examples=40 * TIMES)
 @given(steps)
-def test_nodes_converge_lose_no_write_and_hearing_it_again_changes_nothing(
+def test_nodes_converge_without_losing_writes_and_repeated_pulls_change_nothing(
     history: list[Step],
 ) -> None:
     nodes = [memory_repository(node + 1) for node in range(3)]
@@ -129,7 +129,7 @@ def test_an_edit_survives_a_delete_on_the_other_side(pair: tuple[Repository, Rep
     assert conflict_types(b) == {"/f": "ModifyDelete"}
 
 
-def test_renaming_and_editing_at_once_loses_neither(pair: tuple[Repository, Repository]) -> None:
+def test_concurrent_rename_and_edit_are_both_kept(pair: tuple[Repository, Repository]) -> None:
     a, b = pair
     a.commit(lambda draft: rename(draft, parse("/f"), parse("/moved"))).result()
     put(b, "/f", b"edited")
@@ -159,7 +159,9 @@ def test_a_file_and_a_folder_of_one_name_are_both_kept_and_shown(
     assert files(b) == {"/f": b"base", "/n/inner": b"in a folder"}
 
 
-def test_what_was_deleted_does_not_come_back(pair: tuple[Repository, Repository]) -> None:
+def test_deleted_file_is_not_resurrected_by_a_stale_node(
+    pair: tuple[Repository, Repository],
+) -> None:
     a, b = pair
     late = memory_repository(3)
     pull(late, a)
@@ -173,7 +175,7 @@ def test_what_was_deleted_does_not_come_back(pair: tuple[Repository, Repository]
     late.close()
 
 
-def test_a_copied_database_goes_on_under_another_incarnation() -> None:
+def test_copied_database_continues_under_a_new_incarnation() -> None:
     a, b = memory_repository(1), memory_repository(2)
     put(a, "/f", b"one")
     exchange(a, b)
