@@ -1,7 +1,7 @@
 """Keeps commands from sending the names and contents of a local private folder unencrypted.
 
 Every command that takes a path uses this module, so it loads the folder client only on a machine
-that syncs a private folder. See `folder.observe.private_folders` for how one is recognized.
+that syncs a private folder. See `folder.local_checks.private_folders` for how one is recognized.
 """
 
 import os
@@ -22,7 +22,7 @@ def private_folder_test() -> Callable[[Path], bool]:
     with suppress(StartupError):  # a service has no home directory
         state = app_directory("XDG_STATE_HOME")
         if any(state.glob("folders/*/private.key")):
-            from aeorsync.folder.observe.private_folders import PrivateFolders  # noqa: PLC0415
+            from aeorsync.folder.local_checks.private_folders import PrivateFolders  # noqa: PLC0415
 
             return PrivateFolders(state).is_private
     return private_marker.is_marked

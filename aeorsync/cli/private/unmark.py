@@ -12,7 +12,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.folder.observe.private_folders import PrivateFolders
+from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import printable

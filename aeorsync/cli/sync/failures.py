@@ -26,9 +26,9 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.database import RecordsError
 from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.folder.local_checks.private_folders import PrivateFolderError
 from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.observe.changes import OtherClusterError
-from aeorsync.folder.observe.private_folders import PrivateFolderError
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.retry import describe

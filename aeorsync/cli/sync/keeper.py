@@ -56,9 +56,9 @@ from aeorsync.folder.ledger.database import LedgerFile, RecordsLostError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, SyncedWith
+from aeorsync.folder.local_checks.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
-from aeorsync.folder.observe.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.plan.deletion_limit import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge

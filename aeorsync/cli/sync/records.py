@@ -18,8 +18,8 @@ from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
+from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model.events import ProblemReason, Side
-from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.plan import holds
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.redact import redact

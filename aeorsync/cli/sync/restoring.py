@@ -37,6 +37,8 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord, SyncedWith
+from aeorsync.folder.local_checks import exclusions
+from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import (
     EXPECTED_REASONS,
@@ -50,8 +52,6 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.observe import exclusions
-from aeorsync.folder.observe.private_folders import PrivateFolders
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import bridge
 from aeorsync.runtime.command_lines import forget_command
