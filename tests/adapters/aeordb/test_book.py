@@ -1,4 +1,4 @@
-"""The file with what was agreed on with AeorDB nodes."""
+"""The file that stores the synced state for AeorDB peers."""
 
 from pathlib import Path
 

@@ -57,7 +57,7 @@ class World:
         return {name: self.theirs.chunks[name.hex()] for name in ids}
 
     def look(self) -> Report:
-        """Ours pulls."""
+        """Let the aeorsync node pull."""
         self.now += 1
         remote = cast("Any", self)
         return run(
@@ -65,7 +65,7 @@ class World:
         )
 
     def tick(self, *, is_cut_off: bool = False) -> int:
-        """Theirs pulls; cut off, it forgets that it did."""
+        """Let the AeorDB node pull. If it is cut off, it does not save its new cursor."""
         token = None if self.cursor is None else parse_token(self.cursor)
         self.book.ack(LINK.id, 0 if token is None else token.turn)
         self.look()
@@ -129,12 +129,13 @@ def test_nodes_converge_and_then_stay_idle(deeds: list[tuple[str, str]]) -> None
         for what, path in deeds:
             world.do(what, path)
         world.settle()
-    # Of one that seems to have lost its data nothing is deleted here, and it may have meant to.
+    # Nothing is deleted locally if the peer seems to have lost its data, even if it meant to
+    # delete.
     assume(not lost.called)
     assert files(world.ours) == world.theirs.files()
     seq, head = world.ours.head.seq, world.theirs.head
     assert world.look().changed == 0
-    world.tick()  # it may be told again of what is gone, which changes nothing
+    world.tick()  # deletions may be resent, which changes nothing
     assert (world.ours.head.seq, world.theirs.head) == (seq, head)
 
 
@@ -172,7 +173,7 @@ DELETIONS = ("delete here", "delete there", "delete there, and collect")
 TURNS = [deed for first in PUTS for then in DELETIONS for deed in (first, then)]
 TURNS += [deed for first in PUTS for then in PUTS for deed in (first, then)]
 TURNS += [deed for first in DELETIONS for deed in (first, "put here", first, "put there")]
-"""Each deed follows each that leaves it something to do."""
+"""A sequence in which each action follows every action after which it has an effect."""
 
 
 @pytest.mark.parametrize("paths", [PATHS[:1], PATHS], ids=["one path", "by turns"])
@@ -180,7 +181,7 @@ def test_sequential_changes_replicate_without_conflicts(
     paths: Sequence[str],
 ) -> None:
     world = World()
-    # With nothing left of what it had, it would be taken for one that lost its data.
+    # If all its files were deleted, the peer would be treated as having lost its data.
     world.theirs.put("/kept", b"kept")
     world.settle()
     expected = {"/kept": b"kept"}

@@ -1,4 +1,4 @@
-"""Whether an AeorDB node is there, which gives no sign of life between two pulls."""
+"""Presence detection for an AeorDB node, which sends no heartbeat between pulls."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -17,7 +17,7 @@ INTERVAL_S = 30
 
 @dataclass
 class _Healthy:
-    """An AeorDB node that answers."""
+    """An AeorDB node that responds."""
 
     clock: ClockEstimate = field(default_factory=ClockEstimate)
 

@@ -1,4 +1,4 @@
-"""What an AeorDB node tells, and what it means."""
+"""Interpreting the states that an AeorDB node reports."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Who is let in at the cluster port, and what a message may cost."""
+"""Authentication and message limits on the cluster port."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -18,7 +18,7 @@ def test_empty_secret_never_matches() -> None:
 
 
 def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]) -> None:
-    """Let a client talk to a session that knows no answers."""
+    """Run a client against a session that has no response to any request."""
 
     async def answer(_: wire.Asked) -> None:
         return None

@@ -1,4 +1,4 @@
-"""Tables of Harper are folders here; what a link cannot do is refused."""
+"""Harper tables map to folders, and unsupported subscriptions are rejected."""
 
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock

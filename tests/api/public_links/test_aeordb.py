@@ -1,4 +1,4 @@
-"""Programs for AeorDB make, list and end links in their own terms."""
+"""AeorDB clients create, list and revoke public links through AeorDB's endpoints."""
 
 from typing import Any
 from uuid import uuid4

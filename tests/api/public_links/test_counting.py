@@ -1,4 +1,4 @@
-"""A download counts when its bytes begin, and opening a page never does."""
+"""A download is counted when its transfer begins. Opening a page is never counted."""
 
 import time
 from concurrent.futures import Future

@@ -1,4 +1,4 @@
-"""`PUT /s/{link}/{name}`: people hand in files, and see and overwrite nothing."""
+"""`PUT /s/{link}/{name}`: visitors upload files, and can neither see nor overwrite any."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -63,7 +63,8 @@ def test_nobody_sees_what_was_handed_in(call: Browser, share: Make) -> None:
 
 def test_nobody_hands_in_settings_of_programs(call: Browser, share: Make) -> None:
     url = share(INBOX, hand_in=True)["url"]
-    # The first would keep a synced folder from getting files, the second could run commands.
+    # The first name could stop a synced folder from receiving files. The second could run
+    # commands.
     for name in (".aeorsyncignore", ".git/config", "..."):
         assert hand_in(call, url, name).status_code == 201
     assert sorted(stored(call)) == ["aeorsyncignore", "file", "git/config"]

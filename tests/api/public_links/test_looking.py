@@ -1,4 +1,4 @@
-"""`/s/{link}`: people without a key look and download, and see nothing else."""
+"""`/s/{link}`: visitors without a key browse and download only the shared files."""
 
 import io
 import zipfile
@@ -24,7 +24,7 @@ def names(reply: Any) -> list[str]:
 
 
 def ada(call: Browser, *rules: dict[str, str]) -> dict[str, str]:
-    """The key of a new user who may read ``/docs``, but for ``rules``."""
+    """Create a key for a new user who may read ``/docs``, except as ``rules`` say."""
     body = {"username": "ada", "rules": [*rules, {"/docs/**": "-r--l---"}, {"/docs": "-r--l---"}]}
     user = call.json("POST", "/system/users", json=body)["user_id"]
     return {**call.json("POST", "/auth/keys", json={"user_id": user}), "user_id": user}
@@ -323,7 +323,7 @@ def test_asking_for_a_link_does_not_tell_whether_a_hidden_folder_is_there(call: 
 
 
 def put_alone(call: Browser, path: str) -> None:
-    """Store a file and no entry of its folder, as a peer may."""
+    """Store a file without an entry for its folder, as a peer may."""
     file = FileState(call.repository.store_small(b"x"), "text/plain")
     call.repository.commit(lambda it: put_file(it, parse(path), file, has_folder=True)).result(30)
 

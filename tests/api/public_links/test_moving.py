@@ -1,4 +1,4 @@
-"""A public link follows the thing, not its name."""
+"""A public link follows its file or folder when that is moved."""
 
 import pytest
 

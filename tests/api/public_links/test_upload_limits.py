@@ -1,4 +1,4 @@
-"""What a visitor of an upload link can cost a node: disk space, and the writer's time."""
+"""Limits on the disk space and writer time that a visitor of an upload link can use."""
 
 from collections.abc import AsyncIterator
 from random import Random

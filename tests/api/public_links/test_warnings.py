@@ -1,4 +1,4 @@
-"""Whoever makes a public link is told who else can read the uploaded files."""
+"""The creator of a public link is warned about who else can read the uploaded files."""
 
 from tests.api.asking import fill
 from tests.api.conftest import Browser

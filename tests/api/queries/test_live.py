@@ -1,4 +1,4 @@
-"""`POST /query` as an event stream: what matches, and each change of that exactly once."""
+"""`POST /query` as an event stream: the matches, then each change exactly once."""
 
 import asyncio
 import random
@@ -45,7 +45,7 @@ def name(event: Event) -> tuple[str | None, str | None]:
 
 
 async def told(stream: Stream, count: int) -> Told:
-    """The next events."""
+    """Read the next ``count`` events as (kind, path)."""
     found: Told = []
     while len(found) < count:
         if (event := await stream.event()).kind is not None:
@@ -57,7 +57,7 @@ async def told(stream: Stream, count: int) -> Told:
 async def watching(
     there: Served, token: str | None = None, last: str | None = None, **asked: object
 ) -> AsyncIterator[Stream]:
-    """A stream whose first matches were not read yet."""
+    """Open a live query without reading its initial matches."""
     headers = {} if last is None else {"Last-Event-ID": last}
     async with there.listen("/query", token, asked, **headers) as stream:
         assert stream.response.status_code == 200, await stream.response.aread()
@@ -242,7 +242,7 @@ async def test_a_thousand_streams_compare_two_trees_once(
     assert len(compared) == 3
 
 
-# Who may hear what
+# Permissions
 
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
 
@@ -346,7 +346,7 @@ def parsed(events: list[bytes]) -> list[tuple[str, str, Any]]:
 
 
 class Replica:
-    """A client that keeps what it is told, and is cut off now and then."""
+    """A client that applies the events it receives and is disconnected at random."""
 
     def __init__(self, here: Running, chance: random.Random) -> None:
         self.here, self.chance = here, chance
@@ -357,7 +357,7 @@ class Replica:
         self.resets = 0
 
     async def hear(self, *, all_of_it: bool = False) -> None:
-        """Take some events; others are lost on the way."""
+        """Apply some events and lose the rest in a disconnect."""
         if self.client is None:
             self.client = live._Client(self.here.node, self.asked)
             self.take(parsed(self.client.begin(self.last)))
@@ -385,7 +385,7 @@ class Replica:
 
 
 async def change(here: Running, chance: random.Random) -> None:
-    """Do something; what is not possible now is left out."""
+    """Make a random change, or none if the chosen change is impossible."""
     path, other = (parse(path) for path in chance.sample(PATHS, 2))
     repository = here.node.repository
     with suppress(AeorError):

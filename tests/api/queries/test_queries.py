@@ -1,4 +1,4 @@
-"""`POST /query` answered once: what matches, in which order, page by page."""
+"""`POST /query` without streaming: filters, sorting and pagination."""
 
 from itertools import pairwise, product
 from typing import Any

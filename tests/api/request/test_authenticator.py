@@ -1,4 +1,4 @@
-"""Who is let in, and as whom."""
+"""Authentication: which credentials are accepted, and which identity they give."""
 
 from uuid import UUID, uuid4
 

@@ -25,13 +25,13 @@ TOO_FEW = (503, "QUORUM_UNAVAILABLE")
 
 @pytest.fixture
 def call(call: Browser) -> Browser:
-    """Waits for nobody for long."""
+    """A client with a short acknowledgement timeout."""
     call.client.headers["X-Ack-Timeout"] = "0.05"
     return call
 
 
 def tell(call: Browser) -> None:
-    """Node 2 has taken all that this one has."""
+    """Acknowledge everything on this node on behalf of node 2."""
     cursor = format_cursor(Cursor(call.repository.epoch, call.repository.head.seq))
     taken = Taken(cursor, standing=Standing(members=[2, 3, 7]))
     call.run(call.here.node.member.guarantees.acknowledged(2, taken))
@@ -39,7 +39,7 @@ def tell(call: Browser) -> None:
 
 @pytest.fixture
 def stream(call: Browser) -> Iterator[ExitStack]:
-    """The event stream of node 2; node 3 belongs to the cluster too, and is away."""
+    """The event stream of node 2. Node 3 is also a member, but is unreachable."""
     Members(call.repository).write((2, 3, 7))
     with ExitStack() as stack:
         stack.enter_context(call.here.node.member.guarantees.positions.listening(2))
@@ -80,7 +80,7 @@ def test_a_repeat_after_504_makes_no_second_version_and_waits_for_who_is_missing
     reply = write()
     assert problem(reply) == (504, "NOT_ACKNOWLEDGED")
     assert (reply.json()["acknowledged_by"], reply.json()["missing_nodes"]) == ([7], [2, 3])
-    stream.close()  # the other node is gone: the repeat is not refused for that
+    stream.close()  # node 2 is gone, but the retry is still accepted
     with unchanged(call):
         assert write().status_code == 504
         tell(call)
@@ -105,7 +105,7 @@ def test_a_quorum_read_shows_nothing_that_a_later_one_elsewhere_could_miss(
     async def write_meanwhile(*_: object) -> None:
         await call.client.put("/files/a", content=b"1")
 
-    # All peers have told what they have; then somebody writes here, before this is read.
+    # A local write arrives after the catch-up with all peers and before the read.
     monkeypatch.setattr(call.here.node.member.guarantees, "catch_up", write_meanwhile)
     assert problem(call("GET", "/files/a", headers=READ)) == TOO_FEW
     tell(call)

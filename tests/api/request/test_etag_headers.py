@@ -1,4 +1,4 @@
-"""Last-Modified, and what readers and writers ask by it."""
+"""Last-Modified, and conditional reads and writes by date."""
 
 from tests.api.asking import later, put
 from tests.api.conftest import Browser

@@ -1,4 +1,4 @@
-"""Listings by name: each page goes on after the last name, whatever others write meanwhile."""
+"""Pagination by name: each page continues after the last name, despite concurrent writes."""
 
 from collections.abc import Callable
 from typing import Any
@@ -26,7 +26,7 @@ def paths(
     token: str | None = None,
     **query: Any,
 ) -> list[str]:
-    """The paths on all pages of a listing; something is done after each page."""
+    """Return the paths on all pages of a listing, calling ``meanwhile`` after each page."""
     told: list[str] = []
     asked = pages(lambda after: call("GET", url, params={**query, "after": after}, token=token))
     for count, page in enumerate(asked):

@@ -1,4 +1,4 @@
-"""What a request says is heard or refused: nobody gets something else than they asked for."""
+"""Unknown parameters and fields are rejected rather than silently ignored."""
 
 import asyncio
 from collections.abc import Iterator
@@ -90,7 +90,7 @@ def usual(method: str, path: str) -> tuple[str, Any]:
 
 
 def refused(desk: Desk, method: str, url: str, body: Any) -> tuple[int, str]:
-    """The status and the text of an answer to root that changes nothing."""
+    """Send a request as root, check that it changed nothing, and return its status and text."""
     desk.reset()
     before = desk.state()
     reply = desk.ask(method, url, desk.here.token, body)

@@ -1,4 +1,4 @@
-"""What whom rules bind is told in place of roots, cursors and numbers of the feed."""
+"""Restricted callers receive opaque values for root hashes, cursors and feed numbers."""
 
 import pytest
 from hypothesis import given, settings

@@ -1,4 +1,4 @@
-"""Forks: written like the tree, seen by nobody else, applied or dropped."""
+"""Forks: isolated writable copies of the tree, which are promoted or abandoned."""
 
 from pathlib import Path
 from typing import Any
@@ -101,7 +101,7 @@ def test_all_such_requests_are_tried_above() -> None:
     for method, url, _ in CHANGES + READS:
         tried.add((method, find(method, *url.encode().split(b"?")).endpoint.path))
     known = [one for one in ENDPOINTS if one.sees in (Revisions.FORKS, Revisions.ALL)]
-    # What is no link there is a file, whose own route answers.
+    # A path there that is not a public link is a file, which the file route handles.
     passed_on = ("DELETE", "/files/share-links/{key_id}")
     assert {(one.method, one.path) for one in known if one.method != "HEAD"} - {passed_on} == tried
 
@@ -161,7 +161,7 @@ def test_a_promoted_fork_is_the_tree_and_is_gone(call: Browser) -> None:
     assert call.read("/c.txt?fork=f") is None
     assert call.status("PUT", "/files/c.txt?fork=f") == 404
     assert call.status("POST", "/versions/forks/f/promote") == 404
-    # Bytes that were the fork's are sent to those who may have them.
+    # Chunks written in the fork are now served to callers that may read them.
     told = call.json("POST", "/sync/diff", json={})["changes"]["files_added"]
     chunk = next(item["chunk_hashes"] for item in told if item["path"] == "/c.txt")
     assert len(call.json("POST", "/sync/chunks", json={"hashes": chunk})["chunks"]) == 1

@@ -14,7 +14,7 @@ FULL = Path("/dev/full")
 
 @pytest.fixture
 def other(start: Start, tmp_path: Path) -> Browser:
-    """A second node, of no common past."""
+    """A second node with no shared history."""
     return start(tmp_path / "other")
 
 

@@ -1,4 +1,4 @@
-"""The text before the last save can be had again, without any snapshot."""
+"""Version history: replaced versions can be read and restored without a snapshot."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ def kept(call: Browser, path: str) -> list[dict[str, Any]]:
 
 @pytest.fixture
 def days(call: Browser) -> list[int]:
-    """Moments in the life of a folder, between its changes."""
+    """Change a folder over three days and return the times between the changes."""
     moments = []
     put(call, "/d/a.txt", b"monday")
     put(call, "/d/b.txt", b"stays")

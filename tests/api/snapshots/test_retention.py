@@ -1,4 +1,4 @@
-"""`/system/lifecycle`, and what it means for snapshots."""
+"""`/system/lifecycle`: snapshot retention and related settings."""
 
 import asyncio
 import threading
@@ -31,7 +31,7 @@ def test_at_first_snapshots_stay_for_ever_and_rules_change_only_as_far_as_said(
     told = call.json("GET", "/system/lifecycle")
     assert told["snapshot_retention"] == {"auto_months": 3, "manual_months": 12}
     assert told["snapshot_writes_enabled"] is False
-    # They are in the tree, so on every node, and no file shows them.
+    # The settings are stored in the tree, so they replicate, but no file exposes them.
     assert call.repository.head.root != before
     assert call.read("/.aeordb-system/lifecycle.json") is None
 

@@ -1,4 +1,4 @@
-"""What changed since a snapshot, or in a fork."""
+"""Listing the changes since a snapshot or in a fork."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Snapshots: kept, read, renamed, forgotten, brought back."""
+"""Creating, reading, renaming, deleting and restoring snapshots."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ from tests.support.repositories import files
 
 @pytest.fixture
 def old(call: Browser) -> dict[str, object]:
-    """A snapshot of files that are all different, gone or moved by now."""
+    """A snapshot of files that have all been changed or deleted since."""
     keep_no_versions(call.repository)
     put(call, "/d/a.txt", b"first")
     put(call, "/gone.txt", b"gone")

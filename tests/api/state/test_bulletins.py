@@ -1,4 +1,4 @@
-"""Events that are in no feed: collections, imports, figures; and the stream of one's own."""
+"""Transient events (garbage collection, imports, metrics) and the `/events/me` stream."""
 
 import pytest
 

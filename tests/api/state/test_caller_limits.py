@@ -1,4 +1,4 @@
-"""Callers share walks and memory fairly, and who guesses has to wait."""
+"""Callers share tree walks and memory fairly, and failed attempts are rate limited."""
 
 import asyncio
 import sys

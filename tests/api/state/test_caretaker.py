@@ -1,4 +1,4 @@
-"""All requests that wait for the newest head share one question."""
+"""Concurrent requests that wait for the newest head share one query to the store."""
 
 import asyncio
 import threading

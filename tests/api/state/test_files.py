@@ -1,4 +1,4 @@
-"""Who wrote a version is known as it is now, and reading all keys for that is rare."""
+"""The author of a version shows the key's current label, and keys are rarely reloaded."""
 
 import msgspec
 import pytest

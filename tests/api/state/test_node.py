@@ -1,4 +1,4 @@
-"""What a node has once it has once, whichever revisions of its tree are asked for."""
+"""A node's resources are created once, whichever revisions of its tree are requested."""
 
 from tests.api.asking import put, snapshot
 from tests.api.conftest import Browser

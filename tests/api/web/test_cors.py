@@ -1,4 +1,4 @@
-"""Web pages of other origins."""
+"""CORS: requests from web pages of other origins."""
 
 import asyncio
 from collections.abc import Iterator

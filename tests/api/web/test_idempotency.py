@@ -1,4 +1,4 @@
-"""Who did not hear an answer sends the request again, under its id, and gets the first one."""
+"""A request that is retried with the same Idempotency-Key gets the original response."""
 
 import asyncio
 import random
@@ -27,7 +27,7 @@ def again(call: Browser, method: str, url: str, name: str = ID, **said: Any) -> 
 
 
 def same(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
-    """Send it twice; both answers have to be one."""
+    """Send a request twice and check that both responses are the same."""
     first = again(call, method, url, **said)
     assert first.is_success, first.text
     second = again(call, method, url, **said)
@@ -86,7 +86,7 @@ def test_every_change_can_be_asked_for_again(call: Browser) -> None:
 
 
 def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
-    """Of a new endpoint somebody has to say which it is."""
+    """Every new endpoint must be classified here."""
     others = {
         f"{row.method} {row.path}"
         for row in ENDPOINTS
@@ -102,7 +102,7 @@ def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
     of_peers |= {"search", "join", "leave", "repair", "trigger", "stop"}
     of_peers |= {"cycles", "joining", "holding", "trash", "fetch-past"}
     care = {"/versions/import", "/system/repair", "/system/gc"}
-    care |= {"/operations"}  # of other systems' programs, which know no such header
+    care |= {"/operations"}  # for third-party clients without this header
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
     known = reading | logins | sending | care | {f"/sync/{name}" for name in of_peers}
     known |= {f"/api/console/cluster/{name}" for name in consoles}
@@ -184,7 +184,7 @@ def test_of_many_at_once_one_is_carried_out(call: Browser) -> None:
     assert len([key for key in keys if key["label"] == "once"]) == 1
 
 
-# Commits, which have names as well
+# Commits, which also have operation ids
 
 
 def test_a_commit_can_be_heard_of_again_and_names_the_version_that_was_deleted_since(

@@ -1,4 +1,4 @@
-"""JSON bodies that people typed."""
+"""Parsing handwritten JSON bodies."""
 
 import pytest
 

@@ -59,7 +59,7 @@ def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> No
     sent = {
         one.name for row in open_to_pages for one in row.parameters if one.location == "header"
     }
-    # Browsers state the others themselves.
+    # Browsers set the other headers themselves.
     assert sent <= {*cors._ALLOWED_HEADERS, "Accept-Encoding", "Cookie", "User-Agent"}
     assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._EXPOSED_HEADERS)
 

@@ -1,4 +1,4 @@
-"""From a request line to a row."""
+"""Routing a request line to an endpoint."""
 
 import pytest
 from starlette.responses import Response
@@ -97,7 +97,7 @@ def test_an_endpoint_that_is_asked_with_a_wrong_method_says_which_are_right() ->
     for path in {row.path for row in ENDPOINTS if "{" not in row.path}:
         rows = [row for row in ENDPOINTS if row.path == path]
         right = {row.method for row in rows}
-        # What is short enough is told to HEAD as well.
+        # GET routes with short responses also accept HEAD.
         right |= {
             "HEAD" for row in rows if row.method == "GET" and set(row.media) <= {"text/plain"}
         }
