@@ -12,7 +12,7 @@ def make(call: Browser, **fields: Any) -> Any:
     return call("POST", "/files/share-link", json=fields)
 
 
-def test_a_link_is_made_listed_and_ended(call: Browser, share: Make) -> None:
+def test_share_link_is_created_listed_and_revoked(call: Browser, share: Make) -> None:
     put(call, "/d/a", b"1")
     share("/d/a")
     made = make(
@@ -30,14 +30,14 @@ def test_a_link_is_made_listed_and_ended(call: Browser, share: Make) -> None:
     assert call.json("GET", "/files/share-links?path=/d")["links"] == []
 
 
-def test_what_a_public_link_cannot_do_is_refused(call: Browser) -> None:
+def test_share_link_needs_exactly_one_path_and_read_only_permissions(call: Browser) -> None:
     put(call, "/a")
     writing = {"paths": ["/a"], "permissions": "crud"}
     for fields in ({"paths": ["/a", "/b"]}, {"paths": []}, writing):
         assert make(call, **fields).status_code == 400, fields
 
 
-def test_a_folder_of_that_name_stays_a_folder(call: Browser) -> None:
+def test_folder_named_share_links_remains_accessible(call: Browser) -> None:
     name = str(uuid4())
     put(call, f"/share-links/{name}", b"mine")
     assert call.read(f"/share-links/{name}") == b"mine"
