@@ -49,7 +49,7 @@ def test_a_folder_that_cannot_be_sent_uses_up_no_download(
     assert ask(call, url).status_code == 410
 
 
-def test_a_link_ends_after_its_last_download(call: Browser, share: Make) -> None:
+def test_link_expires_after_its_last_download(call: Browser, share: Make) -> None:
     put(call, "/d/a", b"12345")
     url = share("/d", downloads=2)["url"]
     assert ask(call, f"{url}/a?preview=1", PAGE).status_code == 403
@@ -68,7 +68,7 @@ def test_a_link_ends_after_its_last_download(call: Browser, share: Make) -> None
     assert newest(call)["state"] == "ended"
 
 
-def test_what_other_nodes_counted_counts(call: Browser, share: Make) -> None:
+def test_downloads_counted_on_other_nodes_apply_to_the_limit(call: Browser, share: Make) -> None:
     put(call, "/a")
     made = share("/a", downloads=3)
     links = call.here.node.accounts.public_links
@@ -79,7 +79,7 @@ def test_what_other_nodes_counted_counts(call: Browser, share: Make) -> None:
     assert ask(call, made["url"]).status_code == 410
 
 
-def test_event_streams_tell_how_links_are_used(call: Browser, share: Make) -> None:
+def test_link_downloads_and_uploads_emit_events(call: Browser, share: Make) -> None:
     put(call, "/d/a")
     call("POST", "/files/mkdir", json={"path": "/in"})
     shown, inbox = (share(path, hand_in=path == "/in")["url"][11:] for path in ("/d", "/in"))
@@ -130,7 +130,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
     assert links.use(links.find(url.rpartition("/")[2]).key_id).downloads == 2
 
 
-def test_counts_that_cannot_be_written_are_logged_once_until_one_is() -> None:
+def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
     tally, key = LinkTally(), mock.Mock(key_id=UUID(int=1))
     written: Future[None] = Future()
     written.set_result(None)
@@ -147,7 +147,7 @@ def test_counts_that_cannot_be_written_are_logged_once_until_one_is() -> None:
     assert [one["reason"] for one in logged] == ["the disk is full"] * 2
 
 
-def test_the_address_of_a_download_does_not_get_another_day(call: Browser, share: Make) -> None:
+def test_download_url_cannot_be_renewed(call: Browser, share: Make) -> None:
     put(call, "/a")
     paid = ask(call, share("/a", downloads=1)["url"], PAGE, method="POST").json()["url"]
     assert ask(call, paid, PAGE, method="POST").status_code == 410
