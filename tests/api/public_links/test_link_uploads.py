@@ -30,7 +30,7 @@ def stored(call: Browser, folder: str = INBOX) -> dict[str, bytes]:
     return {path.removeprefix(f"{folder}/"): data for path, data in files(call.repository).items()}
 
 
-def test_files_get_names_of_their_own(call: Browser, share: Make) -> None:
+def test_uploads_get_unique_names(call: Browser, share: Make) -> None:
     put(call, f"{INBOX}/scan.pdf", b"of the teacher")
     url = share(INBOX, hand_in=True)["url"]
     for data in (b"one", b"two"):
@@ -48,7 +48,7 @@ def test_files_get_names_of_their_own(call: Browser, share: Make) -> None:
     }
 
 
-def test_nobody_sees_what_was_handed_in(call: Browser, share: Make) -> None:
+def test_upload_link_does_not_reveal_uploaded_files(call: Browser, share: Make) -> None:
     put(call, f"{INBOX}/a.txt", b"1")
     url = share(INBOX, hand_in=True, title="Photos")["url"]
     shown = ask(call, url, JSON).json()
@@ -61,7 +61,7 @@ def test_nobody_sees_what_was_handed_in(call: Browser, share: Make) -> None:
     assert "Photos" in ask(call, url, PAGE).text
 
 
-def test_nobody_hands_in_settings_of_programs(call: Browser, share: Make) -> None:
+def test_leading_dots_are_stripped_from_uploaded_names(call: Browser, share: Make) -> None:
     url = share(INBOX, hand_in=True)["url"]
     # The first name could stop a synced folder from receiving files. The second could run
     # commands.
@@ -78,7 +78,7 @@ def test_a_file_that_is_sent_again_is_stored_once(call: Browser, share: Make) ->
     assert stored(call) == {"a": b"1"}
 
 
-def test_no_more_is_taken_than_the_link_allows(call: Browser, share: Make) -> None:
+def test_uploads_are_limited_to_the_space_of_the_link(call: Browser, share: Make) -> None:
     made = share(INBOX, hand_in=True, space=10)
     assert hand_in(call, made["url"], "a", b"123456").status_code == 201
     assert hand_in(call, made["url"], "b", b"12345").status_code == 413
@@ -89,7 +89,7 @@ def test_no_more_is_taken_than_the_link_allows(call: Browser, share: Make) -> No
 
 
 @pytest.mark.parametrize(("space", "most"), [(1000, 10_000), (30 * 10**9, 30_000)])
-def test_files_and_folders_without_bytes_have_a_limit_too(
+def test_number_of_empty_files_and_folders_is_limited_too(
     call: Browser, share: Make, space: int, most: int
 ) -> None:
     url = share(INBOX, hand_in=True, space=space)["url"]
@@ -118,7 +118,7 @@ def test_a_file_without_a_length_is_refused_as_soon_as_it_is_too_long(
     assert len(sent) < 20
 
 
-def test_a_file_arrives_where_the_folder_is_by_then(call: Browser, share: Make) -> None:
+def test_upload_follows_a_folder_that_is_moved_meanwhile(call: Browser, share: Make) -> None:
     url = share(INBOX, hand_in=True)["url"]
 
     async def body() -> AsyncIterator[bytes]:
@@ -131,7 +131,7 @@ def test_a_file_arrives_where_the_folder_is_by_then(call: Browser, share: Make) 
     assert call.status("GET", f"/files{INBOX}") == 404
 
 
-def test_a_link_that_ends_meanwhile_takes_no_file(call: Browser, share: Make) -> None:
+def test_link_revoked_during_an_upload_stores_no_file(call: Browser, share: Make) -> None:
     made = share(INBOX, hand_in=True)
 
     async def body() -> AsyncIterator[bytes]:
@@ -143,7 +143,7 @@ def test_a_link_that_ends_meanwhile_takes_no_file(call: Browser, share: Make) ->
     assert stored(call) == {}
 
 
-def test_what_is_refused_tells_no_path(call: Browser, share: Make) -> None:
+def test_upload_error_reveals_no_server_path(call: Browser, share: Make) -> None:
     key = call.here.key((f"{INBOX}/*.jpg", "c-------"), ("/school/**", "-r--l---"))
     url = share(INBOX, token=key, hand_in=True)["url"]
     assert hand_in(call, url, "a.jpg").status_code == 201
@@ -154,7 +154,7 @@ def test_what_is_refused_tells_no_path(call: Browser, share: Make) -> None:
         assert hand_in(call, url, name).status_code == 400
 
 
-def test_a_link_to_look_takes_nothing_and_the_history_names_one_that_did(
+def test_download_link_rejects_uploads_and_history_names_an_upload_link(
     call: Browser, share: Make
 ) -> None:
     assert (hand_in(call, share(INBOX)["url"], "a").status_code, stored(call)) == (403, {})
@@ -163,7 +163,7 @@ def test_a_link_to_look_takes_nothing_and_the_history_names_one_that_did(
     assert told["author"]["label"] == "Yearbook"
 
 
-def test_a_name_that_no_path_may_have_once_its_dots_are_dropped_is_refused(
+def test_name_that_is_invalid_after_stripping_dots_is_rejected(
     call: Browser, share: Make
 ) -> None:
     url = share(INBOX, hand_in=True)["url"]
@@ -171,7 +171,7 @@ def test_a_name_that_no_path_may_have_once_its_dots_are_dropped_is_refused(
     assert (statuses, stored(call)) == ([400, 400], {})
 
 
-def test_a_folder_that_goes_at_the_last_moment_is_not_made_again(
+def test_folder_deleted_just_before_the_commit_is_not_recreated(
     call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url, commit = share(INBOX, hand_in=True)["url"], call.repository.commit
