@@ -76,7 +76,7 @@ def test_a_browser_gets_a_file_unless_it_has_it_already(call: Browser, share: Ma
         assert (first.content, again.status_code, again.content) == (b"hello", 304, b"")
 
 
-def test_what_the_root_hides_is_not_shown_by_a_symlink(call: Browser, share: Make) -> None:
+def test_symlink_does_not_expose_hidden_system_files(call: Browser, share: Make) -> None:
     put(call, "/.aeordb-config/mail.json", b"secret")
     put(call, "/a", b"1")
     link(call, "/mail", ".aeordb-config/mail.json")
@@ -100,7 +100,7 @@ def test_a_browser_gets_a_page_that_names_no_file(call: Browser, share: Make) ->
     assert ask(call, url, {"user-agent": "WhatsApp/2"}).text == reply.text
 
 
-def test_contents_are_saved_and_never_run(call: Browser, share: Make) -> None:
+def test_files_are_served_as_sandboxed_attachments(call: Browser, share: Make) -> None:
     put(call, "/d/x.html", b"<script>1</script>", content_type="text/html")
     put(call, "/d/x.pdf", b"%PDF", content_type="application/pdf")
     url = share("/d")["url"]
@@ -114,7 +114,7 @@ def test_contents_are_saved_and_never_run(call: Browser, share: Make) -> None:
             assert not [field for field in reply.headers if field.startswith("x-aeor")]
 
 
-def test_names_of_any_letters_stay_what_they_are(call: Browser, share: Make) -> None:
+def test_names_with_special_characters_are_preserved(call: Browser, share: Make) -> None:
     put(call, quote(f"/odd [*]/{ODD}"), b"odd")
     url = share("/odd [*]")["url"]
     assert names(ask(call, url, JSON)) == [ODD]
@@ -123,7 +123,7 @@ def test_names_of_any_letters_stay_what_they_are(call: Browser, share: Make) -> 
     assert unquote(reply.headers["content-disposition"].rpartition("''")[2]) == ODD
 
 
-def test_what_takes_the_place_of_what_was_shared_is_not_shown(call: Browser, share: Make) -> None:
+def test_file_recreated_at_a_shared_path_is_not_served(call: Browser, share: Make) -> None:
     for path in ("/d/a.txt", "/d"):
         put(call, "/d/a.txt", b"old")
         url = share(path)["url"]
@@ -137,7 +137,7 @@ def test_what_takes_the_place_of_what_was_shared_is_not_shown(call: Browser, sha
         assert newest(call)["state"] == "resting"
 
 
-def test_a_link_ends_as_keys_do(call: Browser, share: Make) -> None:
+def test_revoked_or_expired_link_returns_410(call: Browser, share: Make) -> None:
     put(call, "/a", b"1")
     made = share("/a")
     assert ask(call, made["url"]).status_code == 200
@@ -151,7 +151,7 @@ def test_a_link_ends_as_keys_do(call: Browser, share: Make) -> None:
     assert ask(call, late).status_code == 410
 
 
-def test_a_link_ends_with_its_maker(call: Browser, share: Make) -> None:
+def test_link_stops_working_when_its_creator_loses_access(call: Browser, share: Make) -> None:
     put(call, "/docs/a")
     key = ada(call)
     url = share("/docs", token=key["key"])["url"]
@@ -164,7 +164,7 @@ def test_a_link_ends_with_its_maker(call: Browser, share: Make) -> None:
         assert ask(call, url).status_code == status, change
 
 
-def test_a_link_that_is_taken_over_outlives_its_maker_and_shows_no_more_than_before(
+def test_transferred_link_outlives_its_creator_and_keeps_its_restrictions(
     call: Browser, share: Make
 ) -> None:
     fill(call, "/docs/open", "/docs/closed")
@@ -181,7 +181,7 @@ def test_a_link_that_is_taken_over_outlives_its_maker_and_shows_no_more_than_bef
     assert ask(call, f"{made['url']}/closed").status_code == 404
 
 
-def test_a_link_never_does_more_than_its_maker(call: Browser, share: Make) -> None:
+def test_link_never_grants_more_than_its_creator_has(call: Browser, share: Make) -> None:
     put(call, "/docs/open/a", b"1")
     put(call, "/docs/closed/b", b"2")
     put(call, "/else/c", b"3")
@@ -197,7 +197,7 @@ def test_a_link_never_does_more_than_its_maker(call: Browser, share: Make) -> No
         assert refused.status_code == 404, refused.text
 
 
-def test_the_address_is_no_key(call: Browser, share: Make) -> None:
+def test_link_secret_is_not_a_bearer_token(call: Browser, share: Make) -> None:
     put(call, "/a", b"1")
     made = share("/a")
     secret = made["url"].rpartition("/")[2]
@@ -205,7 +205,7 @@ def test_the_address_is_no_key(call: Browser, share: Make) -> None:
         assert call.status("GET", "/files/a", token=bearer) == 401
 
 
-def test_a_password_is_asked_for_before_anything_is_told(call: Browser, share: Make) -> None:
+def test_password_is_required_before_anything_is_revealed(call: Browser, share: Make) -> None:
     put(call, "/d/a.txt", b"hello")
     url = share("/d", title="Our plans", password="süß", days=2)["url"]
     for kind in (CURL, JSON, PAGE):
@@ -227,7 +227,7 @@ def test_a_password_is_asked_for_before_anything_is_told(call: Browser, share: M
     assert ask(call, url, PAGE, headers=known).status_code == 401
 
 
-def test_guessing_a_password_is_slow_for_who_guesses_only(call: Browser, share: Make) -> None:
+def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(call: Browser, share: Make) -> None:
     put(call, "/a", b"1")
     one, other = (share("/a", password=word)["url"] for word in ("one", "other"))
     assert ask(call, one, password="one").status_code == 200
@@ -244,7 +244,7 @@ def test_links_can_be_turned_off(start: Start) -> None:
     assert call.status("POST", "/auth/keys", json={"public_link": {"path": "/a"}}) == 403
 
 
-def test_what_makes_no_sense_makes_no_link(call: Browser) -> None:
+def test_invalid_request_creates_no_link(call: Browser) -> None:
     put(call, "/a")
     for asked, status in (
         ({"path": "/d/../a"}, 400),
@@ -262,7 +262,7 @@ def test_what_makes_no_sense_makes_no_link(call: Browser) -> None:
             assert call.status("POST", "/auth/keys", json={"public_link": asked}) == status, asked
 
 
-def test_links_that_have_ended_leave_room_for_others(
+def test_revoked_links_do_not_count_toward_the_key_limit(
     call: Browser, share: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
@@ -273,7 +273,7 @@ def test_links_that_have_ended_leave_room_for_others(
         assert call.status("DELETE", f"/auth/keys/{made['key_id']}") == 200
 
 
-def test_links_and_keys_of_minutes_end_on_time_with_their_tokens(call: Browser) -> None:
+def test_links_keys_and_tokens_honor_expires_in_minutes(call: Browser) -> None:
     put(call, "/a")
     life = {"expires_in_minutes": 2}
     url = call.json("POST", "/auth/keys", json={**life, "public_link": {"path": "/a"}})["url"]
@@ -290,7 +290,7 @@ def test_links_and_keys_of_minutes_end_on_time_with_their_tokens(call: Browser) 
     assert statuses() == [410, 401, 401]
 
 
-def test_a_folder_is_listed_page_by_page_for_who_asks_so(call: Browser, share: Make) -> None:
+def test_folder_listing_can_be_paginated(call: Browser, share: Make) -> None:
     for path in ("a", "b/1", "b/2", "b.txt", "c/1", "d"):
         put(call, f"/d/{path}")
     link(call, "/d/bb", "/elsewhere")
@@ -301,7 +301,7 @@ def test_a_folder_is_listed_page_by_page_for_who_asks_so(call: Browser, share: M
     assert names(ask(call, url, JSON)) == ["b", "c", "a", "b.txt", "d"]
 
 
-def test_the_symlinks_in_an_archive_tell_no_path_beside_what_was_shared(
+def test_symlinks_in_an_archive_reveal_no_path_outside_the_share(
     call: Browser, share: Make
 ) -> None:
     put(call, "/home/d/a")
@@ -313,7 +313,7 @@ def test_the_symlinks_in_an_archive_tell_no_path_beside_what_was_shared(
     assert told == {"d/l/": b"", "d/l/near": b"../a", "d/l/far": b"../a"}
 
 
-def test_asking_for_a_link_does_not_tell_whether_a_hidden_folder_is_there(call: Browser) -> None:
+def test_creating_a_link_does_not_reveal_whether_a_hidden_folder_exists(call: Browser) -> None:
     fill(call, "/docs/closed/a", "/docs/open/a")
     rules = [{"/docs/closed*": "--------"}, {"/docs/closed*/**": "--------"}, {"**": "crudl---"}]
     key = call.json("POST", "/auth/keys", json={"rules": rules})["key"]
@@ -340,7 +340,7 @@ def test_a_folder_without_an_entry_stays_shared_until_it_is_deleted(
     assert ask(call, look, JSON).status_code == 404
 
 
-def test_a_key_that_reads_changes_no_folder_by_a_link_and_learns_of_no_hidden_file(
+def test_link_by_a_read_only_key_writes_no_folder_and_reveals_no_hidden_file(
     call: Browser, share: Make
 ) -> None:
     put_alone(call, "/docs/open/a")
@@ -375,7 +375,7 @@ def test_a_key_that_may_do_nothing_is_not_given_the_links_of_its_user(
         assert url not in call("GET", asked, token=bare).text
 
 
-def test_a_link_whose_maker_has_lost_all_rules_is_not_opened_by_taking_it_over(
+def test_link_whose_creator_lost_all_rules_cannot_be_transferred(
     call: Browser, share: Make
 ) -> None:
     fill(call, "/docs/open", "/docs/closed")
