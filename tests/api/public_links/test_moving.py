@@ -14,7 +14,7 @@ def move(call: Browser, path: str, to: str, **fields: str) -> int:
     return reply.json().get("public_links", 0)
 
 
-def test_links_to_what_is_moved_and_to_what_is_in_it_go_along(call: Browser, share: Make) -> None:
+def test_links_follow_a_moved_folder_and_its_contents(call: Browser, share: Make) -> None:
     put(call, "/d/deep/a", b"a")
     put(call, "/dd/b", b"b")
     urls = [share(path)["url"] for path in ("/d", "/d/deep", "/d/deep/a", "/dd/b")]
@@ -71,7 +71,7 @@ def test_a_file_stays_shared_when_word_sets_it_aside_to_save_it(
 
 
 @pytest.mark.parametrize(("seconds", "agent"), [(61, "Word"), (0, "Finder")])
-def test_what_took_the_old_name_is_not_shown_after_a_later_deletion_or_that_of_another(
+def test_link_does_not_return_to_its_old_path_after_an_unrelated_deletion(
     call: Browser, share: Make, seconds: int, agent: str
 ) -> None:
     put(call, "/plan", b"shared")
@@ -84,7 +84,7 @@ def test_what_took_the_old_name_is_not_shown_after_a_later_deletion_or_that_of_a
     assert ask(call, url).status_code == 404
 
 
-def test_what_somebody_else_put_at_the_old_name_is_not_shown(call: Browser, share: Make) -> None:
+def test_file_that_another_key_put_at_the_old_path_is_not_served(call: Browser, share: Make) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
     bobs = call.json("POST", "/auth/keys", json={})["key"]
@@ -94,7 +94,7 @@ def test_what_somebody_else_put_at_the_old_name_is_not_shown(call: Browser, shar
     assert ask(call, url).status_code == 404
 
 
-def test_what_the_mover_does_not_see_stays_with_its_link(call: Browser, share: Make) -> None:
+def test_file_hidden_from_the_mover_stays_in_place_with_its_link(call: Browser, share: Make) -> None:
     put(call, "/d/open", b"1")
     put(call, "/d/closed", b"2")
     urls = [share(path)["url"] for path in ("/d/open", "/d/closed")]
@@ -103,7 +103,7 @@ def test_what_the_mover_does_not_see_stays_with_its_link(call: Browser, share: M
     assert [ask(call, url).content for url in urls] == [b"1", b"2"]
 
 
-def test_a_link_of_a_limited_key_goes_no_further_than_that(call: Browser, share: Make) -> None:
+def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(call: Browser, share: Make) -> None:
     put(call, "/docs/a", b"1")
     key = call.here.key(("/docs/**", "-r--l---"))
     url = share("/docs/a", token=key)["url"]
@@ -113,7 +113,7 @@ def test_a_link_of_a_limited_key_goes_no_further_than_that(call: Browser, share:
     assert ask(call, url).content == b"1"
 
 
-def test_a_key_does_not_learn_where_what_it_shared_was_hidden(call: Browser, share: Make) -> None:
+def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(call: Browser, share: Make) -> None:
     put(call, "/docs/a")
     key = call.json("POST", "/auth/keys", json={"rules": [{"/docs/**": "-r--l---"}]})["key"]
     made = share("/docs/a", token=key)
@@ -126,7 +126,7 @@ def test_a_key_does_not_learn_where_what_it_shared_was_hidden(call: Browser, sha
     assert newest(call)["path"] == "/hidden/place"
 
 
-def test_a_move_in_a_fork_moves_no_link_and_what_is_restored_is_shown_again(
+def test_move_in_a_fork_moves_no_link_and_a_restore_reactivates_a_link(
     call: Browser, share: Make
 ) -> None:
     put(call, "/a", b"1")
@@ -144,7 +144,7 @@ def test_a_move_in_a_fork_moves_no_link_and_what_is_restored_is_shown_again(
     ("shared", "path", "to"),
     [("/one/a", "/two/a", "/one/a"), ("/one", "/two", "/one"), ("/one/a", "/two", "/one")],
 )
-def test_what_came_in_the_same_commit_does_not_pass_for_what_was_shared(
+def test_file_created_in_the_same_commit_is_not_mistaken_for_the_shared_one(
     call: Browser, share: Make, shared: str, path: str, to: str
 ) -> None:
     put_many(call.repository, ["/one/a", "/two/a"])
