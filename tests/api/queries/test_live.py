@@ -64,7 +64,7 @@ async def watching(
         yield stream
 
 
-async def test_what_matches_enters_and_then_each_change_is_told_once(there: Served) -> None:
+async def test_initial_matches_enter_and_each_change_is_reported_once(there: Served) -> None:
     await write(there, "/in/old", 10)
     await write(there, "/in/small", 1)
     await write(there, "/out/big", 10)
@@ -90,7 +90,7 @@ async def test_what_matches_enters_and_then_each_change_is_told_once(there: Serv
         assert await told(stream, 1) == [("enter", "/in/last")]
 
 
-async def test_an_event_has_the_entry_as_listings_tell_it(there: Served) -> None:
+async def test_event_payload_is_the_listing_row(there: Served) -> None:
     async with watching(there, type="file") as stream:
         await told(stream, 1)
         await write(there, "/a", 3)
@@ -107,7 +107,7 @@ async def test_an_event_has_the_entry_as_listings_tell_it(there: Served) -> None
         assert (await stream.event()).data["payload"] == {"path": "/a", "entry_type": 2}
 
 
-async def test_who_comes_back_gets_the_rest_from_any_event_on(there: Served) -> None:
+async def test_stream_can_be_resumed_from_any_event(there: Served) -> None:
     for at in range(4):
         await write(there, f"/{at}")
     async with watching(there) as stream:
@@ -126,7 +126,7 @@ async def test_who_comes_back_gets_the_rest_from_any_event_on(there: Served) -> 
             assert await told(again, 1) == [("ready", None)]
 
 
-async def test_where_nothing_changed_even_another_node_can_go_on(
+async def test_another_node_with_the_same_tree_can_resume_a_stream(
     there: Served, tmp_path: Path
 ) -> None:
     await write(there, "/a")
@@ -141,7 +141,7 @@ async def test_where_nothing_changed_even_another_node_can_go_on(
             assert await told(stream, 1) == [("ready", None)]
 
 
-async def test_an_id_that_is_unknown_or_of_another_query_means_to_begin_anew(
+async def test_unknown_event_id_or_one_of_another_query_causes_a_reset(
     there: Served,
 ) -> None:
     await write(there, "/a")
@@ -155,7 +155,7 @@ async def test_an_id_that_is_unknown_or_of_another_query_means_to_begin_anew(
         assert await told(other, 2) == [("reset", None), ("ready", None)]
 
 
-async def test_trees_are_kept_for_clients_that_are_away_but_never_hold_up_a_collection(
+async def test_trees_are_kept_for_resuming_but_never_block_garbage_collection(
     there: Served,
 ) -> None:
     node = there.here.node
@@ -174,7 +174,7 @@ async def test_trees_are_kept_for_clients_that_are_away_but_never_hold_up_a_coll
         assert len(await told(stream, 101)) == 101
 
 
-async def test_a_stream_whose_trees_are_gone_in_the_middle_begins_anew(
+async def test_stream_resets_if_its_trees_are_released_midway(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(live, "ROWS", 5)
@@ -194,7 +194,7 @@ async def test_a_stream_whose_trees_are_gone_in_the_middle_begins_anew(
     assert len([event for event in events if event[0] == "enter"]) == 21
 
 
-async def test_a_stream_that_lags_takes_no_step_to_a_tree_that_is_gone(there: Served) -> None:
+async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Served) -> None:
     node = there.here.node
     first, second = clients = [live._Client(node, question()) for _ in range(2)]
     for client in clients:
@@ -209,7 +209,7 @@ async def test_a_stream_that_lags_takes_no_step_to_a_tree_that_is_gone(there: Se
     assert [kind for kind, *_ in parsed([*await second.news()])] == ["reset"]
 
 
-async def test_a_large_change_is_told_in_parts(
+async def test_large_change_is_reported_in_batches(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(live, "ROWS", 3)
@@ -221,7 +221,7 @@ async def test_a_large_change_is_told_in_parts(
         assert await told(stream, 7) == [("leave", f"/d/{at}") for at in range(7)]
 
 
-async def test_a_thousand_streams_compare_two_trees_once(
+async def test_many_streams_share_one_tree_comparison(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = there.here.node
@@ -247,7 +247,7 @@ async def test_a_thousand_streams_compare_two_trees_once(
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
 
 
-async def test_a_key_hears_nothing_of_what_is_hidden(there: Served) -> None:
+async def test_key_receives_no_events_for_hidden_paths(there: Served) -> None:
     await write(there, "/open/a")
     await write(there, "/open/secret/b")
     key, _ = await asyncio.to_thread(there.here.make_key, rules=RULES)
@@ -281,7 +281,7 @@ async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there:
         assert (await told(stream, 3))[:2] == [("reset", None), ("enter", "/b/2")]
 
 
-async def test_a_stream_ends_with_its_key_and_with_the_node(
+async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sse, "CHECK_S", 0.05)
@@ -306,7 +306,7 @@ async def test_a_stream_ends_with_its_key_and_with_the_node(
         *[(query, {}, 400) for query in ("?fork=apart", "?snapshot=kept")],
     ],
 )
-def test_what_a_stream_cannot_do_is_refused(
+def test_options_unsupported_by_streams_are_rejected(
     still: Browser, query: str, asked: object, status: int
 ) -> None:
     fields = {"Accept": "text/event-stream"}
@@ -314,7 +314,7 @@ def test_what_a_stream_cannot_do_is_refused(
     assert still.run(asyncio.wait_for(sent, 30)).status_code == status
 
 
-async def test_a_folder_that_is_gone_leaves_and_its_client_can_come_back(there: Served) -> None:
+async def test_stream_can_be_resumed_after_its_folder_was_deleted(there: Served) -> None:
     await write(there, "/d/a")
     async with watching(there, path="/d") as stream:
         await told(stream, 2)
@@ -403,7 +403,7 @@ async def change(here: Running, chance: random.Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_a_client_that_applies_each_event_once_has_what_matches(
+async def test_client_that_applies_each_event_ends_with_the_query_result(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, seed: int
 ) -> None:
     monkeypatch.setattr(live, "ROWS", 2 if seed % 2 else 500)
