@@ -39,7 +39,7 @@ def found(call: Browser, token: str | None = None, **asked: object) -> list[str]
     return [item["path"] for item in ask(call, token, **asked)["items"]]
 
 
-def test_all_that_is_said_has_to_be_true(call: Browser) -> None:
+def test_all_filters_must_match(call: Browser) -> None:
     fill(call, FILES)
     link(call, "/d/l", "c.txt")
     assert found(call, glob="/d*") == ["/d", "/d!"]
@@ -58,7 +58,7 @@ def test_all_that_is_said_has_to_be_true(call: Browser) -> None:
     assert ask(call, path="/d/e")["items"] == call.json("GET", "/files/d/e")["items"]
 
 
-def test_times_of_the_server_can_be_asked_for_as_it_tells_them(call: Browser) -> None:
+def test_created_at_and_updated_at_filters_match_the_reported_values(call: Browser) -> None:
     fill(call, FILES)
     items = ask(call, type="file")["items"]
     for fact in ("created_at", "updated_at"):
@@ -86,7 +86,7 @@ def test_pages_of_any_order_have_everything_once(
         assert parts == [whole[:2], whole[2:4], whole[4:]], (sort, order)
 
 
-def test_what_stays_is_told_once_whatever_comes_and_goes_between_pages(call: Browser) -> None:
+def test_unchanged_entries_appear_once_despite_changes_between_pages(call: Browser) -> None:
     fill(call, {f"/{number}": number for number in range(1, 7)})
     first = ask(call, sort="size", limit=3)
     call("DELETE", "/files/3")
@@ -104,7 +104,7 @@ def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
     walk.assert_not_called()
 
 
-def test_one_walk_serves_many_pages_also_of_more_than_can_be_kept(
+def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queries, "MAX_SORTED", 0)
@@ -129,11 +129,11 @@ def test_one_walk_serves_many_pages_also_of_more_than_can_be_kept(
     ],
     ids=str,
 )
-def test_what_makes_no_sense_is_refused(still: Browser, asked: object, status: int) -> None:
+def test_invalid_query_is_rejected(still: Browser, asked: object, status: int) -> None:
     assert still.status("POST", "/query", json=asked) == status
 
 
-def test_snapshots_and_forks_can_be_asked(call: Browser) -> None:
+def test_snapshots_and_forks_can_be_queried(call: Browser) -> None:
     fill(call, {"/a": 1, "/b": 2})
     snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "apart"})
@@ -160,7 +160,7 @@ def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
     assert (page["next"], page["items"][1]["effective_permissions"]) == (None, "-r--l---")
 
 
-def test_a_long_walk_waits_for_its_turn(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_walk_is_subject_to_the_concurrency_limit(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queries, "SHORT", 3)
     fill(call, {f"/{number}": number for number in range(10)})
     turns = []
@@ -174,6 +174,6 @@ def test_a_long_walk_waits_for_its_turn(call: Browser, monkeypatch: pytest.Monke
     assert turns == [1]
 
 
-def test_keys_are_in_the_order_of_their_numbers() -> None:
+def test_sort_keys_preserve_numeric_order() -> None:
     numbers = [-(10**18) + 1, -1, 0, 1, 255, 256, 10**18 - 1]
     assert all(a < b for a, b in pairwise(map(queries._number, numbers)))
