@@ -27,18 +27,18 @@ def now(call: Browser) -> int:
         *(f"Basic{rest}" for rest in ("", " ", " !", " OmE", " YQ==", " Og==", " OmE=")),
     ],
 )
-def test_who_says_nothing_of_worth_is_not_known(still: Browser, header: str | bytes) -> None:
+def test_missing_or_malformed_credentials_return_401(still: Browser, header: str | bytes) -> None:
     reply = still("GET", "/files", headers={"Authorization": header})
     assert problem(reply) == (401, "AUTH_REQUIRED")
     assert reply.headers["www-authenticate"] == 'Bearer, Basic realm="aeorsync"'
 
 
-def test_what_is_no_token_or_key_is_refused(still: Browser) -> None:
+def test_invalid_token_or_key_is_rejected(still: Browser) -> None:
     for bad in ("nonsense", still.here.token + "A" * 5000, "aeor_k_zz", f"aeor_k_{0:016}_{0:064}"):
         assert status(still, bad) == 401, bad
 
 
-def test_a_token_dies_when_it_expires_even_if_it_was_seen_before(call: Browser) -> None:
+def test_cached_token_is_rejected_once_it_expires(call: Browser) -> None:
     token = call.here.mint(life=600)
     assert status(call, token) == 200
     later(call, 600 + tokens.LEEWAY + 1)
@@ -62,7 +62,7 @@ def test_a_sync_token_is_for_sync_only(still: Browser) -> None:
 
 
 @pytest.mark.parametrize("scope", ["admin", "SYNC", ""])
-def test_a_scope_that_means_nothing_here_opens_nothing(still: Browser, scope: str) -> None:
+def test_token_with_an_unknown_scope_is_rejected(still: Browser, scope: str) -> None:
     token = still.here.mint(scope=scope)
     assert [status(still, token) for _ in range(2)] == [401, 401]
 
@@ -78,7 +78,7 @@ def test_the_tree_is_not_synced_with_a_token_in_the_url(still: Browser, url: str
 # API keys
 
 
-def test_a_token_speaks_for_the_user_of_its_key_only(call: Browser) -> None:
+def test_token_subject_must_be_the_user_of_its_key(call: Browser) -> None:
     _, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("**", "crudlify"),))
     assert status(call, call.here.mint(subject=record.user_id, key_id=record.key_id)) == 200
     assert status(call, call.here.mint(key_id=record.key_id)) == 401
@@ -119,13 +119,13 @@ def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: Brows
 
 
 @pytest.mark.parametrize("bad", [KeyRule("/a[", "-r--l---"), KeyRule("/a", "r")])
-def test_a_key_with_rules_that_cannot_be_read_opens_nothing(call: Browser, bad: KeyRule) -> None:
+def test_key_with_unparsable_rules_is_forbidden(call: Browser, bad: KeyRule) -> None:
     for fields in ({"rules": (bad,)}, {"bounds": ((bad,),)}):
         text, _ = call.here.make_key(**fields)
         assert status(call, text) == 403
 
 
-def test_what_is_remembered_is_bounded(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_token_cache_is_bounded(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(auth, "MAX_CACHED", 3)
     for life in range(600, 610):
         assert status(call, call.here.mint(life=life)) == 200
@@ -137,12 +137,12 @@ def test_what_is_remembered_is_bounded(call: Browser, monkeypatch: pytest.Monkey
 # Auth disabled
 
 
-def test_with_auth_any_host_and_origin_will_do(still: Browser) -> None:
+def test_with_auth_any_host_and_origin_are_accepted(still: Browser) -> None:
     fields = {"Host": "evil.example", "Origin": "http://evil.example"}
     assert still.status("GET", "/files", headers=fields) == 200
 
 
-def test_without_auth_everybody_is_root_but_a_web_page_of_elsewhere(start: Start) -> None:
+def test_without_auth_only_local_hosts_and_origins_are_accepted_as_root(start: Start) -> None:
     call = start(is_open=True)
     call.client = call.here.client("", host="localhost:1")
     put(call, "/a")
@@ -160,6 +160,6 @@ def test_without_auth_everybody_is_root_but_a_web_page_of_elsewhere(start: Start
         assert call.status("GET", "/sync/status", headers={"origin": origin}) == 403
 
 
-def test_nobody_is_not_root() -> None:
+def test_anonymous_caller_is_not_root() -> None:
     assert (auth.ANONYMOUS.is_root, auth.ANONYMOUS.is_peer) == (False, False)
     assert auth.ANONYMOUS.user != UUID(int=0)
