@@ -47,7 +47,7 @@ def stream(call: Browser) -> Iterator[ExitStack]:
         yield stack
 
 
-def test_a_node_alone_is_a_majority_and_says_so(call: Browser) -> None:
+def test_single_node_is_a_quorum_and_reports_its_acknowledgement(call: Browser) -> None:
     assert put(call, "/a", **QUORUM).headers["x-acknowledged-by"] == "7"
     assert put(call, "/b?consistency=strong").headers["x-acknowledged-by"] == "7"
     assert "x-acknowledged-by" not in put(call, "/c").headers
@@ -72,7 +72,7 @@ def test_nothing_is_changed_or_read_when_too_few_nodes_can_be_reached(call: Brow
     assert problem(call("GET", "/files/", headers=READ)) == TOO_FEW
 
 
-def test_a_repeat_after_504_makes_no_second_version_and_waits_for_who_is_missing(
+def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
     call: Browser, stream: ExitStack
 ) -> None:
     fields = {"Idempotency-Key": "a", **QUORUM}
@@ -99,7 +99,7 @@ def test_a_folder_may_ask_for_more_and_a_request_may_say_otherwise(call: Browser
 
 
 @pytest.mark.usefixtures("stream")
-def test_a_quorum_read_shows_nothing_that_a_later_one_elsewhere_could_miss(
+def test_quorum_read_shows_no_write_that_a_quorum_has_not_acknowledged(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def write_meanwhile(*_: object) -> None:
@@ -112,7 +112,7 @@ def test_a_quorum_read_shows_nothing_that_a_later_one_elsewhere_could_miss(
     assert call("GET", "/files/a", headers=READ).text == "1"
 
 
-async def test_a_reader_that_has_left_waits_for_no_other_node() -> None:
+async def test_cancelled_read_waits_for_no_other_node() -> None:
     guarantees = AsyncMock(terms=ConsistencySettings())
     request = SimpleNamespace(headers=READ, scope={"path_prefix": b""})
     node = SimpleNamespace(member=SimpleNamespace(guarantees=guarantees))
@@ -122,7 +122,7 @@ async def test_a_reader_that_has_left_waits_for_no_other_node() -> None:
     assert (guarantees.catch_up.await_count, guarantees.spread.await_count) == (1, 0)
 
 
-def test_who_has_lost_the_majority_can_still_change_policies(call: Browser) -> None:
+def test_policies_can_be_changed_without_a_quorum(call: Browser) -> None:
     call.here.node.member.guarantees.terms = ConsistencySettings("quorum", 0.05)
     Members(call.repository).write((2, 3, 7))
     assert call.status("POST", "/blobs/commit", json={"folders": [{"path": "/d"}]}) == 503
@@ -131,7 +131,7 @@ def test_who_has_lost_the_majority_can_still_change_policies(call: Browser) -> N
     assert call.status("PUT", "/files/a") == 503
 
 
-def test_what_makes_no_sense_is_refused_and_nothing_is_written(still: Browser) -> None:
+def test_invalid_consistency_headers_are_rejected(still: Browser) -> None:
     times = [{**QUORUM, "X-Ack-Timeout": seconds} for seconds in ("0", "nan", "601")]
     for fields in ({"X-Consistency": "most"}, *times):
         assert still.status("PUT", "/files/new", headers=fields) == 400, fields
