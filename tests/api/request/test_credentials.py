@@ -31,7 +31,7 @@ def test_a_page_of_another_site_cannot_use_the_password_in_a_browser(call: Brows
     assert call.read("/a") is None
 
 
-def test_who_guesses_keys_has_to_wait_and_the_right_key_still_works(
+def test_wrong_keys_are_rate_limited_and_the_right_key_still_works(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_ADDRESS_LOGINS", 3)
@@ -58,13 +58,13 @@ def test_a_log_does_not_show_the_password() -> None:
         ("", set()),
     ],
 )
-def test_the_host_of_a_request_is_noted_without_its_port(host: str, noted: set[str]) -> None:
+def test_request_host_is_recorded_without_its_port(host: str, noted: set[str]) -> None:
     called: set[str] = set()
     record_host({"headers": [(b"host", host.encode())]}, called)
     assert called == noted
 
 
-def test_no_caller_can_make_a_certificate_grow_without_end() -> None:
+def test_number_of_recorded_hosts_for_the_certificate_is_bounded() -> None:
     called: set[str] = set()
     for number in range(2 * MAX_HOSTS):
         record_host({"headers": [(b"host", b"host-%d" % number)]}, called)
