@@ -10,7 +10,7 @@ def dated(call: Browser, path: str = "/files/a") -> str:
     return call("HEAD", path).headers["last-modified"]
 
 
-def test_who_keeps_only_a_date_is_told_what_is_new(call: Browser) -> None:
+def test_if_modified_since_detects_changes_within_the_same_second(call: Browser) -> None:
     put(call, "/a", b"one")
     first = dated(call)
     since = {"If-Modified-Since": first}
@@ -27,7 +27,7 @@ def test_who_keeps_only_a_date_is_told_what_is_new(call: Browser) -> None:
     assert call.status("GET", "/files/a", headers={"If-Modified-Since": OLD}) == 200
 
 
-def test_a_tag_says_more_than_a_date(call: Browser) -> None:
+def test_etag_conditions_take_precedence_over_date_conditions(call: Browser) -> None:
     put(call, "/a", b"one")
     both = {"If-None-Match": '"x"', "If-Modified-Since": dated(call)}
     assert call.status("GET", "/files/a", headers=both) == 200
@@ -36,7 +36,7 @@ def test_a_tag_says_more_than_a_date(call: Browser) -> None:
     assert call.status("PUT", "/files/a", content=b"two", headers=both) == 201
 
 
-def test_nobody_writes_over_what_changed_since_the_date_they_saw(call: Browser) -> None:
+def test_if_unmodified_since_rejects_requests_after_a_change(call: Browser) -> None:
     seen = {"If-Unmodified-Since": OLD}
     assert call.status("PUT", "/files/a", content=b"one", headers=seen) == 201
     seen = {"If-Unmodified-Since": dated(call)}
@@ -51,7 +51,7 @@ def test_nobody_writes_over_what_changed_since_the_date_they_saw(call: Browser) 
     assert call.read("/a") == b"two"
 
 
-def test_a_part_is_sent_only_of_what_has_that_date(call: Browser) -> None:
+def test_if_range_with_a_date_needs_an_exact_match(call: Browser) -> None:
     put(call, "/a", b"hello")
     part = {"Range": "bytes=0-1", "If-Range": dated(call)}
     assert call("GET", "/files/a", headers=part).content == b"he"
@@ -63,7 +63,7 @@ def test_a_part_is_sent_only_of_what_has_that_date(call: Browser) -> None:
     assert call("GET", "/files/a", headers=ahead).content == b"world"
 
 
-def test_what_is_no_date_is_passed_over(call: Browser) -> None:
+def test_invalid_date_header_is_ignored(call: Browser) -> None:
     put(call, "/a")
     for text in ("", "yesterday"):
         for name in ("If-Modified-Since", "If-Unmodified-Since"):
@@ -71,6 +71,6 @@ def test_what_is_no_date_is_passed_over(call: Browser) -> None:
         put(call, "/a", text.encode(), if_unmodified_since=text)
 
 
-def test_a_symlink_has_no_date_for_it_may_come_to_lead_to_something_older(still: Browser) -> None:
+def test_file_read_through_a_symlink_has_no_last_modified(still: Browser) -> None:
     reply = still("GET", "/files/l", headers={"If-Unmodified-Since": OLD})
     assert (reply.content, reply.headers.get("last-modified")) == (b"/a", None)
