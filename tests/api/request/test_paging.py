@@ -44,7 +44,7 @@ def remove(call: Browser, path: str) -> None:
     assert call.status("DELETE", f"/files{quote(path)}?recursive=true") == 200
 
 
-def test_pages_tell_each_name_once_whatever_it_is_made_of(call: Browser) -> None:
+def test_pages_list_each_name_once_whatever_its_characters(call: Browser) -> None:
     names = [f"/d/{name}" for name in sorted(ODD, key=str.encode)]
     fill(call, *names)
     for limit in (1, 7, 1000):
@@ -52,7 +52,7 @@ def test_pages_tell_each_name_once_whatever_it_is_made_of(call: Browser) -> None
 
 
 @pytest.mark.parametrize("limit", [1, 3, 100])
-def test_a_folder_and_names_that_begin_like_it_are_told_once(call: Browser, limit: int) -> None:
+def test_folder_and_names_with_the_same_prefix_are_listed_once(call: Browser, limit: int) -> None:
     fill(call, "/a/b", "/a/c/d", "/a-b", "/a.x/y", "/a b", "/ab", "/b")
     assert paths(call, "/files", limit=limit) == ["/a", "/a b", "/a-b", "/a.x", "/ab", "/b"]
     below = ["/a/b", "/a/c/d", "/a b", "/a-b", "/a.x/y", "/ab", "/b"]
@@ -61,7 +61,7 @@ def test_a_folder_and_names_that_begin_like_it_are_told_once(call: Browser, limi
     assert paths(call, "/files/a", limit=limit, depth=-1) == ["/a/b", "/a/c/d"]
 
 
-def test_a_page_goes_on_after_a_name_that_is_gone_or_never_was(call: Browser) -> None:
+def test_page_continues_after_a_name_that_does_not_exist(call: Browser) -> None:
     fill(call, "/d/a", "/d/c", "/d/e/f")
 
     def behind(after: str, **query: Any) -> list[str]:
@@ -74,18 +74,18 @@ def test_a_page_goes_on_after_a_name_that_is_gone_or_never_was(call: Browser) ->
 
 
 @pytest.mark.parametrize("query", ["sort=size", "order=desc", "offset=3", "limit=0", "limit=-1"])
-def test_pages_by_name_have_no_other_order(still: Browser, query: str) -> None:
+def test_after_rejects_sort_order_offset_and_invalid_limits(still: Browser, query: str) -> None:
     assert still.status("GET", f"/files?after=&{query}") == 400
 
 
-def test_a_page_says_what_it_is_and_begins_in_its_own_folder(still: Browser) -> None:
+def test_page_reports_limit_and_next_and_after_must_be_in_the_folder(still: Browser) -> None:
     assert still.json("GET", "/files?after=&limit=1") == {"items": ANY, "limit": 1, "next": "a"}
     assert still.json("GET", "/files?after=a&limit=99999")["limit"] == 10_000
     reply = still("GET", "/files/d?after=/x/a")
     assert (reply.status_code, "/d" in reply.json()["error"]) == (400, True)
 
 
-def test_patterns_and_rules_choose_among_the_names(
+def test_pages_respect_globs_and_key_rules(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fill(call, *(f"/d/{at:02d}.{'txt' if at % 9 == 0 else 'jpg'}" for at in range(60)), "/e/x")
@@ -98,7 +98,7 @@ def test_patterns_and_rules_choose_among_the_names(
         assert paths(call, "/files/d", limit=2, token=token) == mine
 
 
-def test_states_of_the_past_and_forks_are_paged_likewise(call: Browser) -> None:
+def test_snapshots_and_forks_are_paginated(call: Browser) -> None:
     fill(call, *(f"/d/{at}" for at in range(6)))
     snapshot(call, "then")
     call("POST", "/versions/forks", json={"name": "try"})
@@ -110,7 +110,7 @@ def test_states_of_the_past_and_forks_are_paged_likewise(call: Browser) -> None:
     assert paths(call, "/files/d", limit=4, fork="try") == forked
 
 
-def test_all_that_was_deleted_can_be_told(call: Browser) -> None:
+def test_trash_is_paginated(call: Browser) -> None:
     fill(call, *(f"/d/{at}" for at in range(9)), "/e/1")
     remove(call, "/d")
     remove(call, "/e/1")
@@ -123,7 +123,7 @@ def test_all_that_was_deleted_can_be_told(call: Browser) -> None:
     assert paths(call, "/files/deleted", restore, limit=4)[-6:] == [*gone[-5:], "/e/1"]
 
 
-def test_all_conflicts_can_be_told(call: Browser) -> None:
+def test_conflicts_are_paginated(call: Browser) -> None:
     torn = [f"/d/{at}" for at in range(7)]
     conflict(call, *torn)
 
@@ -136,7 +136,7 @@ def test_all_conflicts_can_be_told(call: Browser) -> None:
     assert (len(whole["items"]), whole["more"], whole["next"]) == (4, False, None)
 
 
-def test_lists_that_come_whole_come_in_pages_too(call: Browser) -> None:
+def test_key_user_snapshot_and_fork_lists_can_be_paginated(call: Browser) -> None:
     for at in range(5):
         call.here.make_key(user_id=call.here.make_user().user_id)
         snapshot(call, f"s{at}")
@@ -155,14 +155,14 @@ def test_lists_that_come_whole_come_in_pages_too(call: Browser) -> None:
         assert told == sorted(whole["items"], key=lambda item: str(item[name])), url
 
 
-def test_a_list_without_a_frame_ends_in_an_empty_page(call: Browser) -> None:
+def test_bare_array_list_ends_with_an_empty_page(call: Browser) -> None:
     ids = sorted(str(call.here.make_key()[1].key_id) for _ in range(3))
     told = call.json("GET", f"/auth/keys?limit=2&after={ids[0]}")
     assert [key["key_id"] for key in told] == ids[1:]
     assert call.json("GET", f"/auth/keys?after={ids[-1]}") == []
 
 
-def test_a_history_is_told_to_its_end_though_snapshots_go(call: Browser) -> None:
+def test_history_pagination_survives_the_deletion_of_a_snapshot(call: Browser) -> None:
     for at in range(6):
         call("PUT", "/files/a", content=b"%d" % at)
         snapshot(call, f"s{at}")
