@@ -46,7 +46,7 @@ def test_a_flag_is_true_or_false_and_nothing_else() -> None:
             Query(b"f=" + text).flag("f")
 
 
-def test_a_number_has_a_least_value_and_a_default() -> None:
+def test_integer_parameter_has_a_minimum_and_a_default() -> None:
     query = Query(b"n=5&m=-1&e=")
     assert query.integer("n", 0) == 5
     assert query.integer("m", -1) == -1
@@ -59,7 +59,7 @@ def test_a_number_has_a_least_value_and_a_default() -> None:
 @settings(max_examples=30)
 @example(b"a=%ff&token=\xff")
 @given(st.binary(max_size=200))
-def test_no_query_breaks_the_reader(raw: bytes) -> None:
+def test_arbitrary_query_string_does_not_crash_the_parser(raw: bytes) -> None:
     query_token(raw)
     for read in (Query.flag, Query.text, lambda query, name: query.integer(name, 0)):
         with suppress(BadRequestError):
@@ -104,7 +104,7 @@ def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
         yield Desk(runner, call.here)
 
 
-def test_a_field_that_no_route_knows_is_refused(desk: Desk) -> None:
+def test_unknown_body_field_is_rejected_on_every_route(desk: Desk) -> None:
     for method, path in SPEAKING:
         url, body = usual(method, path)
         status, text = refused(desk, method, url, {**(body or {}), "no_such_field": [1]})
@@ -112,14 +112,14 @@ def test_a_field_that_no_route_knows_is_refused(desk: Desk) -> None:
         assert "there is no field 'no_such_field'; " in text, (method, path)
 
 
-def test_a_body_that_nobody_would_read_is_refused(desk: Desk) -> None:
+def test_body_is_rejected_on_routes_that_take_none(desk: Desk) -> None:
     for row in DEAF:
         status, text = refused(desk, row.method, usual(row.method, row.path)[0], {"dry_run": True})
         assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
         assert "takes no body" in text, (row.method, row.path)
 
 
-def test_a_parameter_that_no_route_knows_is_refused(desk: Desk) -> None:
+def test_unknown_query_parameter_is_rejected(desk: Desk) -> None:
     for row in STRICT:
         url, body = usual(row.method, row.path)
         url += "&no_such=1" if "?" in url else "?no_such=1"
@@ -146,14 +146,14 @@ def test_a_parameter_that_no_route_knows_is_refused(desk: Desk) -> None:
         ("DELETE", "/files/open/d?recursiv=true", None, "recursive"),
     ],
 )
-def test_who_misspells_a_name_is_told_the_right_one(
+def test_misspelled_name_gets_a_suggestion(
     desk: Desk, method: str, url: str, body: Any, meant: str
 ) -> None:
     status, text = refused(desk, method, url, body)
     assert (status in {400, 422}, "did you mean '" in text, f"{meant}'?" in text) == (True,) * 3
 
 
-def test_a_newer_node_may_say_more_than_this_one_knows(common: Browser) -> None:
+def test_unknown_fields_from_a_peer_are_ignored(common: Browser) -> None:
     body = {"t0": 5, "told_since": {"a": 1}}
     assert common.status("POST", "/sync/clock?since=1", json=body) == 400
     introduced = common("POST", "/sync/clock?since=1", json=body, headers={FROM_HEADER: "9"})
@@ -164,7 +164,7 @@ def test_a_newer_node_may_say_more_than_this_one_knows(common: Browser) -> None:
     assert wrong.status_code == 422
 
 
-def test_routes_that_are_one_at_heart_take_the_same_parameters() -> None:
+def test_routes_with_the_same_handler_take_the_same_parameters() -> None:
     taken: dict[object, set[frozenset[str]]] = {}
     for row in ENDPOINTS:
         names = frozenset(one.name for one in row.parameters if one.location == "query")
@@ -172,18 +172,18 @@ def test_routes_that_are_one_at_heart_take_the_same_parameters() -> None:
     assert [handler for handler, sets in taken.items() if len(sets) > 1] == []
 
 
-def test_what_programs_add_to_a_query_is_passed_over(still: Browser) -> None:
+def test_cache_busting_and_tracking_parameters_are_ignored(still: Browser) -> None:
     for added in ("_=1700000000000", "_t=1", "_dc=1", "1700000000000", "utm_source=mail", "ts=5"):
         assert still.read(f"/a?{added}") == b"/a"
     assert still.status("GET", "/system/health?probe=lb-7", token="") == 200
     assert still.status("GET", "/metrics?format=prometheus") == 200
 
 
-def test_a_name_with_a_question_mark_is_never_taken_for_a_shorter_one(still: Browser) -> None:
+def test_unescaped_question_mark_in_a_file_name_is_rejected(still: Browser) -> None:
     reply = still("PUT", "/files/why?.txt", content=b"x")
     assert (reply.status_code, "%3F" in reply.json()["error"]) == (400, True)
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b" null "])
-def test_an_empty_body_says_nothing(common: Browser, body: bytes) -> None:
+def test_empty_body_is_accepted_on_a_route_that_takes_none(common: Browser, body: bytes) -> None:
     assert common.status("POST", "/system/tasks/cleanup", content=body) == 200
