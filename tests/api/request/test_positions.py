@@ -20,7 +20,7 @@ PLACES = st.builds(FeedPosition, CURSORS, st.booleans())
 
 @settings(max_examples=25)
 @given(PLACES)
-def test_what_is_sealed_is_opened_under_the_same_rules_and_no_others(place: FeedPosition) -> None:
+def test_position_decrypts_only_with_the_same_secret_and_rules(place: FeedPosition) -> None:
     text = MINE.encrypt_position(place)
     assert MINE.decrypt_position(text) == place
     assert FeedPositions(SECRET, RULES).encrypt_position(place) == text
@@ -29,7 +29,7 @@ def test_what_is_sealed_is_opened_under_the_same_rules_and_no_others(place: Feed
     assert MINE.decrypt_row(text) is None
 
 
-def test_a_seal_is_the_one_that_released_nodes_make() -> None:
+def test_encrypted_positions_match_those_of_released_nodes() -> None:
     place = (
         "71138caa9e8fd4ceca34723d165b720401399264d53ebac17d1354b9617979f3b03bb5b4489828cbe2100899"
         "d450cf3916bf3945a427d6e8498e1dfb66cba918645de8bbde3728cc71471230819fa8d6"
@@ -44,7 +44,7 @@ def test_a_seal_is_the_one_that_released_nodes_make() -> None:
 
 @settings(max_examples=25)
 @given(PLACES, st.integers(0, 10_000), st.integers(1, 255))
-def test_a_seal_that_was_tampered_with_opens_nothing(
+def test_tampered_position_is_rejected(
     place: FeedPosition, at: int, flip: int
 ) -> None:
     sealed = bytearray.fromhex(MINE.encrypt_position(place))
@@ -54,24 +54,24 @@ def test_a_seal_that_was_tampered_with_opens_nothing(
 
 @settings(max_examples=25)
 @given(NUMBERS, NUMBERS)
-def test_a_row_of_the_feed_is_sealed_likewise(seq: int, epoch: int) -> None:
+def test_feed_row_decrypts_only_with_the_same_rules(seq: int, epoch: int) -> None:
     text = MINE.encrypt_row(seq, epoch)
     assert MINE.decrypt_row(text) == (seq, epoch)
     assert FeedPositions(SECRET, OTHER).decrypt_row(text) is None
 
 
-def test_its_length_tells_no_length_of_a_path() -> None:
+def test_ciphertext_length_does_not_reveal_the_path_length() -> None:
     places = (FeedPosition(Cursor(1, 2, Phase.LIVE, b"k" * n), exact=False) for n in range(1, 301))
     assert len({len(MINE.encrypt_position(place)) for place in places}) == 1
 
 
 @pytest.mark.parametrize("text", ["", "zz", "ab", "ab" * 40, "é", "00" * 20_000, " "])
-def test_any_other_text_opens_nothing(text: str) -> None:
+def test_arbitrary_text_does_not_decrypt(text: str) -> None:
     assert MINE.decrypt_position(text) is None
     assert MINE.decrypt_row(text) is None
 
 
-def test_a_root_goes_by_another_name_for_whom_rules_bind() -> None:
+def test_restricted_caller_gets_an_alias_for_a_root_hash() -> None:
     assert FeedPositions(SECRET, EVERYTHING).root(ROOT) == ROOT
     named = MINE.root(ROOT)
     assert len(named) == 64
