@@ -69,7 +69,7 @@ def entries(tree: Revision) -> dict[bytes, bytes]:
         return dict(view.walk())
 
 
-def test_each_request_that_may_name_a_fork_is_about_that_fork(call: Browser) -> None:
+def test_fork_parameter_directs_every_read_and_write_to_the_fork(call: Browser) -> None:
     fork = ForkRevision(call.repository, forks(call.repository)[0])
     before = entries(call.repository)
     for method, url, given in CHANGES:
@@ -87,7 +87,7 @@ def test_each_request_that_may_name_a_fork_is_about_that_fork(call: Browser) -> 
         assert b"here" not in call(method, url, **given).content.replace(b"/here", b""), url
 
 
-def test_the_address_of_an_archive_is_about_the_fork_that_is_named(call: Browser) -> None:
+def test_archive_url_uses_the_named_fork(call: Browser) -> None:
     put(call, "/here/n.txt?fork=f", b"here")
     assert call.status("POST", "/console/archives", json={"paths": ["/here"]}) == 404
     url = call.json("POST", "/console/archives?fork=f", json={"paths": ["/here"]})["url"]
@@ -95,7 +95,7 @@ def test_the_address_of_an_archive_is_about_the_fork_that_is_named(call: Browser
     assert call.status("GET", url) == 404
 
 
-def test_all_such_requests_are_tried_above() -> None:
+def test_every_fork_aware_route_is_covered_by_these_tests() -> None:
     find = Router(ENDPOINTS).find
     tried = {("POST", "/console/archives"), ("GET", "/console/archives/{name}")}
     for method, url, _ in CHANGES + READS:
@@ -106,7 +106,7 @@ def test_all_such_requests_are_tried_above() -> None:
     assert {(one.method, one.path) for one in known if one.method != "HEAD"} - {passed_on} == tried
 
 
-def test_what_was_deleted_in_a_fork_can_be_there_again(call: Browser) -> None:
+def test_file_deleted_in_a_fork_can_be_recreated(call: Browser) -> None:
     assert call.status("DELETE", "/files/d?recursive=true&fork=f") == 200
     assert call.read("/d/?fork=f") is None
     assert call.status("DELETE", "/files/d/a.txt?fork=f") == 404
@@ -114,7 +114,7 @@ def test_what_was_deleted_in_a_fork_can_be_there_again(call: Browser) -> None:
     assert listed(call, "/d", fork="f") == ["/d/a.txt"]
 
 
-def test_conditions_hold_in_a_fork_by_its_own_tags(call: Browser) -> None:
+def test_conditional_requests_in_a_fork_use_the_etags_of_the_fork(call: Browser) -> None:
     outside = call("HEAD", "/files/c.txt").headers["etag"]
     inside = call("HEAD", "/files/c.txt?fork=f").headers["etag"]
     url = "/files/c.txt?fork=f"
@@ -148,7 +148,7 @@ def test_a_folder_is_moved_in_a_fork_as_the_fork_has_it(call: Browser) -> None:
     assert sorted(listed(call, depth=-1, fork="f")) == ["/c.txt", "/e/b.txt", "/e/new.txt"]
 
 
-def test_a_promoted_fork_is_the_tree_and_is_gone(call: Browser) -> None:
+def test_promoting_a_fork_applies_its_changes_and_removes_it(call: Browser) -> None:
     put(call, "/c.txt?fork=f", b"new c")
     call("DELETE", "/files/d/a.txt?fork=f")
     put(call, "/x/y.txt?fork=f", b"y")
@@ -167,7 +167,7 @@ def test_a_promoted_fork_is_the_tree_and_is_gone(call: Browser) -> None:
     assert len(call.json("POST", "/sync/chunks", json={"hashes": chunk})["chunks"]) == 1
 
 
-def test_where_the_tree_was_changed_too_both_are_kept(call: Browser) -> None:
+def test_promotion_keeps_both_versions_of_concurrently_changed_paths(call: Browser) -> None:
     put(call, "/c.txt?fork=f", b"forked")
     put(call, "/c.txt", b"main")
     put(call, "/same.txt?fork=f", b"same")
@@ -186,7 +186,7 @@ def test_where_the_tree_was_changed_too_both_are_kept(call: Browser) -> None:
     assert call.read("/d/b.txt") == b"edited"
 
 
-def test_what_was_deleted_long_ago_comes_with_a_fork_without_a_conflict(call: Browser) -> None:
+def test_file_deleted_before_the_fork_is_promoted_without_a_conflict(call: Browser) -> None:
     call("DELETE", "/files/c.txt")
     call("POST", "/versions/forks", json={"name": "g"})
     put(call, "/c.txt?fork=g", b"2")
@@ -247,7 +247,7 @@ def test_a_path_that_is_too_long_for_a_fork_is_refused(call: Browser) -> None:
     assert "too long for a fork" in answer.json()["error"]
 
 
-def test_a_fork_is_hidden_from_whoever_does_not_ask_for_it(call: Browser) -> None:
+def test_fork_contents_are_hidden_unless_the_fork_is_named(call: Browser) -> None:
     put(call, "/docs/secret?fork=f")
     assert "secret" not in call("POST", "/sync/diff", json={}).text
     assert "secret" not in call("GET", "/files?depth=-1").text + call("GET", "/files/deleted").text
@@ -257,7 +257,7 @@ def test_a_fork_is_hidden_from_whoever_does_not_ask_for_it(call: Browser) -> Non
     assert [item["path"] for item in told if "fork" in item["path"]] == []
 
 
-def test_what_a_fork_cannot_do_is_refused(still: Browser) -> None:
+def test_operations_unsupported_in_a_fork_are_rejected(still: Browser) -> None:
     for method, url, body in (
         ("POST", "/files/restore?", {"path": "/a"}),
         ("GET", "/files/deleted?", {}),
