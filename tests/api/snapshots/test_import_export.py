@@ -18,7 +18,7 @@ def other(start: Start, tmp_path: Path) -> Browser:
     return start(tmp_path / "other")
 
 
-def test_what_one_node_exports_another_imports(call: Browser, other: Browser) -> None:
+def test_export_of_one_node_is_imported_by_another(call: Browser, other: Browser) -> None:
     put(call, "/d/a", b"a" * 300_000)
     put(call, "/gone", b"1")
     call("DELETE", "/files/gone")
@@ -53,7 +53,7 @@ def test_a_snapshot_is_exported_by_name_id_or_root(call: Browser, other: Browser
     assert call.status("POST", f"/versions/export?hash={'00' * 32}") == 404
 
 
-def test_a_patch_brings_what_differs_and_needs_what_it_is_based_on(
+def test_patch_export_is_smaller_and_applies_on_top_of_its_base(
     call: Browser, other: Browser
 ) -> None:
     put(call, "/same", random.Random(1).randbytes(200_000))
@@ -71,7 +71,7 @@ def test_a_patch_brings_what_differs_and_needs_what_it_is_based_on(
     assert other("GET", "/files/a").content == b"new"
 
 
-def test_a_file_that_is_torn_altered_or_no_export_changes_nothing(call: Browser) -> None:
+def test_truncated_altered_or_invalid_export_changes_nothing(call: Browser) -> None:
     put(call, "/a", b"1")
     sent = call("POST", "/versions/export").content
     call("DELETE", "/files/a")
@@ -87,7 +87,7 @@ def test_a_file_that_is_torn_altered_or_no_export_changes_nothing(call: Browser)
     assert call.status("POST", "/versions/import?mode=other", content=sent) == 400
 
 
-def test_keys_of_another_node_come_only_when_wanted(call: Browser, other: Browser) -> None:
+def test_keys_are_imported_only_with_the_system_option(call: Browser, other: Browser) -> None:
     key, _ = call.here.make_key()
     put(call, "/a", b"1")
     sent = call("POST", "/versions/export").content
@@ -98,7 +98,7 @@ def test_keys_of_another_node_come_only_when_wanted(call: Browser, other: Browse
     assert other("GET", "/files/a", token=key).content == b"1"
 
 
-def test_a_root_that_is_kept_can_be_promoted_and_what_was_there_stays(call: Browser) -> None:
+def test_promoting_a_retained_root_snapshots_the_current_tree(call: Browser) -> None:
     put(call, "/a", b"old")
     made = snapshot(call, "s")
     put(call, "/a", b"new")
