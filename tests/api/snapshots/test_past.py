@@ -53,7 +53,7 @@ def test_each_replaced_version_is_listed_read_and_brought_back(call: Browser) ->
     assert call.read("/d/a.txt") == b"wednesday"
 
 
-def test_a_folder_is_shown_and_then_made_what_it_was_at_a_moment(
+def test_folder_restore_to_a_time_matches_its_preview_and_can_be_undone(
     call: Browser, days: list[int]
 ) -> None:
     url, body, now = "/versions/restore/d", {"at": days[0]}, files(call.repository)
@@ -84,7 +84,7 @@ def test_what_is_deleted_now_is_in_the_list_until_something_is_written_there(
         assert call.read("/d/c.txt") == b"deleted on tuesday"
 
 
-def test_a_deleted_file_of_a_camera_with_a_wrong_clock_comes_back_with_its_folder(
+def test_deleted_file_with_a_future_mtime_is_restored_with_its_folder(
     call: Browser,
 ) -> None:
     put(call, "/d/a.jpg", b"a boat", mtime=str(1 << 42))
@@ -97,7 +97,7 @@ def test_a_deleted_file_of_a_camera_with_a_wrong_clock_comes_back_with_its_folde
     assert call.read("/d/a.jpg") == b"a boat"
 
 
-def test_a_path_of_which_nothing_from_then_is_kept_is_told_of_and_stays_as_it_is(
+def test_path_without_history_for_that_time_is_reported_and_left_unchanged(
     call: Browser, days: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(restores, "_MAX_LISTED", 2)
@@ -112,7 +112,7 @@ def test_a_path_of_which_nothing_from_then_is_kept_is_told_of_and_stays_as_it_is
     assert call.read("/d/b.txt") == b"changed while nothing was kept"
 
 
-def test_a_file_whose_old_bytes_nobody_has_does_not_hold_up_the_others(
+def test_file_with_missing_content_does_not_block_restoring_the_others(
     call: Browser, days: list[int]
 ) -> None:
     lose(call.repository.store, [chunk_id(b"monday")])
@@ -123,7 +123,7 @@ def test_a_file_whose_old_bytes_nobody_has_does_not_hold_up_the_others(
     assert call.status("POST", "/versions/restore/d/a.txt", json={"at": days[0]}) == 503
 
 
-def test_what_was_in_a_folder_that_was_renamed_since_is_read_at_its_old_place(
+def test_restore_to_a_time_follows_a_later_folder_rename(
     call: Browser, days: list[int]
 ) -> None:
     call("PATCH", "/files/d", json={"to": "/e"})
@@ -140,7 +140,7 @@ def test_what_was_in_a_folder_that_was_renamed_since_is_read_at_its_old_place(
     assert call.read("/d/a.txt") is None
 
 
-def test_a_long_history_is_told_page_by_page(call: Browser) -> None:
+def test_long_history_is_paginated(call: Browser) -> None:
     for number in range(8):
         call("PUT", "/files/log", content=b"%d" % number)
         later(call, 5)
@@ -154,7 +154,7 @@ def test_a_long_history_is_told_page_by_page(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("way", ["at", "version", "snapshot"])
-def test_nothing_is_restored_over_what_the_caller_has_not_seen(
+def test_restore_honors_if_match(
     call: Browser, days: list[int], way: str
 ) -> None:
     snapshot(call, "s")
