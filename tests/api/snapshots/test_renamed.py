@@ -69,7 +69,7 @@ def test_history_stops_at_an_earlier_name_that_the_key_may_not_read(call: Browse
     assert call.status("POST", "/versions/restore/open/report", **restoring) in {403, 404}
 
 
-def test_the_trash_tells_moves_from_deletions(call: Browser) -> None:
+def test_trash_distinguishes_moves_from_deletions(call: Browser) -> None:
     for name in ("kept", "deleted"):
         write(call, f"/d/{name}", b"x")
     call("DELETE", "/files/d/deleted")
@@ -90,7 +90,7 @@ def test_a_move_to_a_hidden_path_looks_like_a_deletion(call: Browser) -> None:
     assert "secret" not in call("GET", "/versions/history/open/a", token=key).text
 
 
-async def test_the_event_of_a_move_names_the_new_path_to_who_may_read_it(there: Served) -> None:
+async def test_move_event_includes_the_new_path_only_if_it_is_readable(there: Served) -> None:
     repository, links = there.repository, there.here.node.accounts.public_links
     put_many(repository, ["/open/a"])
     repository.commit(lambda draft: moves.move(draft, links, "/open/a", "/secret/a")).result(30)
