@@ -18,7 +18,7 @@ def rules(call: Browser, **changes: object) -> None:
     assert call.status("PUT", "/system/lifecycle", json=changes) == 200
 
 
-def test_at_first_snapshots_stay_for_ever_and_rules_change_only_as_far_as_said(
+def test_retention_is_unlimited_by_default_and_updates_are_partial(
     call: Browser,
 ) -> None:
     usual = {"snapshot_writes_enabled": True, "snapshot_before_delete": False}
@@ -36,7 +36,7 @@ def test_at_first_snapshots_stay_for_ever_and_rules_change_only_as_far_as_said(
     assert call.read("/.aeordb-system/lifecycle.json") is None
 
 
-async def test_rules_that_are_changed_at_once_all_hold(call: Browser) -> None:
+async def test_concurrent_lifecycle_changes_are_all_applied(call: Browser) -> None:
     runs, goes = threading.Event(), threading.Event()
     call.repository.commit(lambda _: runs.set() or goes.wait(20))
     await until(runs.is_set)
@@ -50,14 +50,14 @@ async def test_rules_that_are_changed_at_once_all_hold(call: Browser) -> None:
     assert changes.items() <= (await call.client.get("/system/lifecycle")).json().items()
 
 
-def test_rules_that_make_no_sense_are_refused(still: Browser) -> None:
+def test_invalid_lifecycle_settings_are_rejected(still: Browser) -> None:
     times = [{"snapshot_retention": {"auto_months": months}} for months in (-1, 1201)]
     for bad in (*times, {"snapshot_writes_enabled": "no"}):
         assert still.status("PUT", "/system/lifecycle", json=bad) == 422, bad
     assert still.status("PUT", "/system/lifecycle", content=b"{") == 400
 
 
-def test_where_snapshots_are_off_none_is_made_and_no_tree_is_replaced(call: Browser) -> None:
+def test_disabled_snapshots_forbid_new_snapshots_and_tree_restores(call: Browser) -> None:
     put(call, "/a", b"old")
     put(call, "/d/a", b"old")
     snapshot(call, "s")
@@ -81,7 +81,7 @@ def test_where_snapshots_are_off_none_is_made_and_no_tree_is_replaced(call: Brow
 
 
 @pytest.mark.parametrize("source", ["snapshot", "version"])
-def test_where_snapshots_are_off_one_file_comes_back_and_what_it_replaces_is_kept(
+def test_single_file_restore_works_with_snapshots_disabled_and_is_undoable(
     call: Browser, source: str
 ) -> None:
     put(call, "/a", b"old")
@@ -105,7 +105,7 @@ def test_where_snapshots_are_off_one_file_comes_back_and_what_it_replaces_is_kep
     assert call.read(f"/a?version={deleted['version']}") == b"new"
 
 
-def test_a_cleanup_forgets_what_has_outlived_its_time_and_nothing_else(call: Browser) -> None:
+def test_cleanup_prunes_only_expired_snapshots(call: Browser) -> None:
     put(call, "/a", b"1")
     snapshot(call, "old")
     put(call, "/a", b"2")
@@ -125,7 +125,7 @@ def test_a_cleanup_forgets_what_has_outlived_its_time_and_nothing_else(call: Bro
     assert names(call) == ["new"]
 
 
-def test_a_snapshot_before_deletions_is_made_when_wanted_once_a_minute(call: Browser) -> None:
+def test_snapshot_before_delete_is_made_at_most_once_a_minute(call: Browser) -> None:
     for name in "abcd":
         put(call, f"/{name}", name.encode())
     assert call.status("DELETE", "/files/a") == 200
