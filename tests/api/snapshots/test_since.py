@@ -7,7 +7,7 @@ from tests.api.conftest import Browser
 
 
 @pytest.mark.parametrize(("kind", "here"), [("forks", "?fork=x"), ("snapshots", "")])
-def test_what_is_different_is_told_by_path(call: Browser, kind: str, here: str) -> None:
+def test_changes_are_listed_by_path(call: Browser, kind: str, here: str) -> None:
     fill(call, "/a", "/b", "/same")
     call("POST", f"/versions/{kind}", json={"name": "x"})
     url = f"/versions/{kind}/x/changes"
