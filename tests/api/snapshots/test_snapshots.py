@@ -32,7 +32,7 @@ def old(call: Browser) -> dict[str, object]:
     return made
 
 
-def test_a_snapshot_has_the_fields_that_clients_know_and_a_name_of_its_own(call: Browser) -> None:
+def test_snapshot_has_the_expected_fields_and_a_unique_name(call: Browser) -> None:
     url, body = "/versions/snapshots", {"name": "one", "metadata": {"why": "a move"}}
     put(call, "/a", b"1")
     root = call.repository.head.root.hex()
@@ -49,7 +49,7 @@ def test_a_snapshot_has_the_fields_that_clients_know_and_a_name_of_its_own(call:
 
 
 @pytest.mark.parametrize("whole", [False, True])
-def test_what_comes_back_is_fetched_if_only_other_nodes_have_it(
+def test_restore_fetches_missing_content_from_peers(
     call: Browser, old: dict[str, object], monkeypatch: pytest.MonkeyPatch, *, whole: bool
 ) -> None:
     repository = call.repository
@@ -129,14 +129,14 @@ def test_the_present_root_is_a_version_while_it_is_read_though_others_write(
         "GET /files/a?snapshot=kept&version=" + "ab" * 32,
     ],
 )
-def test_the_past_is_not_written_and_is_named_in_one_way(still: Browser, line: str) -> None:
+def test_snapshot_writes_and_ambiguous_revisions_are_rejected(still: Browser, line: str) -> None:
     assert still.status(*line.split(), content=b"{}") == 400
 
 
 @pytest.mark.parametrize(
     "which", ["snapshot=no", "version=" + "ab" * 32, "version=abcd", "fork=no"]
 )
-def test_what_nobody_keeps_is_not_found(still: Browser, which: str) -> None:
+def test_unknown_snapshot_version_or_fork_is_not_found(still: Browser, which: str) -> None:
     assert still.read(f"/a?{which}") is still.read(f"?{which}") is None
 
 
@@ -144,13 +144,13 @@ def test_what_nobody_keeps_is_not_found(still: Browser, which: str) -> None:
     "name",
     ["", " a", "a/b", "a\nb", ".", "..", "x" * 256, "é" * 128, "ab" * 32, "AB" * 16, "12" * 8],
 )
-def test_names_that_nobody_could_use_are_refused(still: Browser, name: str) -> None:
+def test_invalid_snapshot_and_fork_names_are_rejected(still: Browser, name: str) -> None:
     assert still.status("POST", "/versions/snapshots", json={"name": name}) == 400
     assert still.status("POST", "/versions/forks", json={"name": name}) == 400
 
 
 @EACH_STORE
-def test_a_snapshot_is_renamed_and_forgotten(call: Browser, old: dict[str, object]) -> None:
+def test_snapshot_is_renamed_and_deleted(call: Browser, old: dict[str, object]) -> None:
     snapshot(call, "two")
     assert call.status("PATCH", "/versions/snapshots/one", json={"name": "two"}) == 409
     assert call.status("PATCH", "/versions/snapshots/none", json={"name": "x"}) == 404
@@ -166,7 +166,7 @@ def test_a_snapshot_is_renamed_and_forgotten(call: Browser, old: dict[str, objec
 
 
 @EACH_STORE
-def test_everything_comes_back_and_what_was_replaced_is_kept(
+def test_full_restore_keeps_the_replaced_tree_in_an_automatic_snapshot(
     call: Browser, old: dict[str, object]
 ) -> None:
     _, key = call.here.make_key()
@@ -210,13 +210,13 @@ def test_everything_comes_back_and_what_was_replaced_is_kept(
         ("restore/d", {"at": "monday"}, 422),
     ],
 )
-def test_what_makes_no_sense_changes_nothing(
+def test_invalid_request_changes_nothing(
     still: Browser, path: str, body: object, status: int
 ) -> None:
     assert still.status("POST", f"/versions/{path}", json=body) == status
 
 
-def test_what_is_to_come_back_is_said_in_one_way(still: Browser) -> None:
+def test_restore_needs_exactly_one_source(still: Browser) -> None:
     for path, body in (
         ("", {"id": "x", "name": "kept"}),
         ("", {}),
@@ -229,7 +229,7 @@ def test_what_is_to_come_back_is_said_in_one_way(still: Browser) -> None:
         assert (reply.status_code, "by one of them" in reply.text) == (400, True), (path, body)
 
 
-def test_one_file_comes_back(call: Browser, old: dict[str, object]) -> None:
+def test_single_file_is_restored_from_a_snapshot(call: Browser, old: dict[str, object]) -> None:
     restored = call.json("POST", "/versions/restore/d/a.txt", json={"snapshot": "one"})
     assert restored["auto_snapshot"].startswith("auto-pre-restore ")
     assert (restored["path"], restored["size"]) == ("/d/a.txt", 5)
@@ -268,7 +268,7 @@ def test_a_file_comes_back_where_its_folder_is_gone_or_a_folder_has_come(call: B
     assert call.read("/d") == b"a file now"
 
 
-def test_what_was_in_conflict_is_in_conflict_again(call: Browser) -> None:
+def test_restore_brings_back_a_conflict(call: Browser) -> None:
     conflict(call)
     snapshot(call, "torn")
     call("POST", "/sync/dismiss/a")
@@ -279,7 +279,7 @@ def test_what_was_in_conflict_is_in_conflict_again(call: Browser) -> None:
 
 
 @pytest.mark.parametrize(("path", "by"), [("", "name"), ("/a", "snapshot")])
-def test_a_deletion_in_a_conflict_needs_no_bytes_to_come_back(
+def test_restoring_a_conflict_needs_no_content_for_its_deleted_side(
     call: Browser, path: str, by: str
 ) -> None:
     put(call, "/a", b"deleted")
@@ -296,7 +296,7 @@ def test_a_deletion_in_a_conflict_needs_no_bytes_to_come_back(
 
 
 @EACH_STORE
-def test_the_history_of_a_path_is_what_snapshots_saw(call: Browser) -> None:
+def test_history_of_a_path_lists_its_changes_across_snapshots(call: Browser) -> None:
     assert call.status("GET", "/versions/history/a") == 404
     put(call, "/other", b"1")
     snapshot(call, "empty")
@@ -324,7 +324,7 @@ def test_the_history_of_a_path_is_what_snapshots_saw(call: Browser) -> None:
     assert call.status("GET", "/versions/history/a?limit=0") == 400
 
 
-def test_what_was_written_again_since_a_snapshot_is_a_row_of_its_own(call: Browser) -> None:
+def test_file_rewritten_with_the_same_content_gets_its_own_history_row(call: Browser) -> None:
     put(call, "/a", b"1", mtime="5")
     snapshot(call, "one")
     put(call, "/a", b"2", mtime="5")
