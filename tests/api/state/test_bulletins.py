@@ -12,7 +12,7 @@ def fast_beat(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sse, "BEAT_S", 0.05)
 
 
-async def test_root_hears_of_collections_as_they_begin_and_end(there: Served) -> None:
+async def test_root_receives_gc_started_and_completed_events(there: Served) -> None:
     async with there.listen("/system/events?events=gc_started,gc_completed") as stream:
         await stream.event()
         await there.call("POST", "/system/gc?dry_run=true")
@@ -25,7 +25,7 @@ async def test_root_hears_of_collections_as_they_begin_and_end(there: Served) ->
         assert (payload["dry_run"], "duration_ms" in payload) == (False, True)
 
 
-async def test_root_hears_of_imports(there: Served) -> None:
+async def test_root_receives_import_events(there: Served) -> None:
     await there.call("PUT", "/files/a", content=b"1")
     sent = (await there.call("POST", "/versions/export")).content
     async with there.listen("/system/events?events=imports_completed") as stream:
