@@ -58,7 +58,7 @@ async def test_a_walk_ends_when_its_client_leaves() -> None:
     assert await limit.run(lambda: "free") == "free"
 
 
-async def test_who_waits_and_leaves_gives_his_turn_to_the_next() -> None:
+async def test_cancelled_waiter_passes_its_slot_to_the_next() -> None:
     limit, gate = WalkLimit(), threading.Event()
     first = [await begun(limit, b"a", gate.wait) for _ in range(WALKS)]
     gone = await begun(limit, b"b", lambda: "gone")
@@ -69,7 +69,7 @@ async def test_who_waits_and_leaves_gives_his_turn_to_the_next() -> None:
     await asyncio.gather(*first)
 
 
-async def test_one_caller_may_ask_for_so_many_and_others_still_may() -> None:
+async def test_walk_queue_is_limited_per_caller() -> None:
     limit, gate = WalkLimit(), threading.Event()
     many = [await begun(limit, b"a", gate.wait) for _ in range(WAITING)]
     with pytest.raises(OverloadedError):
@@ -80,7 +80,7 @@ async def test_one_caller_may_ask_for_so_many_and_others_still_may() -> None:
     await asyncio.gather(*many)
 
 
-async def test_the_walk_of_somebody_else_begins_while_those_of_one_caller_go_on() -> None:
+async def test_walks_of_one_caller_do_not_block_another_caller() -> None:
     limit, gate = WalkLimit(), threading.Event()
     much = [await begun(limit, b"much", gate.wait) for _ in range(3 * WALKS)]
     try:
@@ -90,7 +90,7 @@ async def test_the_walk_of_somebody_else_begins_while_those_of_one_caller_go_on(
     await asyncio.gather(*much)
 
 
-async def test_only_so_many_callers_walk_at_a_time() -> None:
+async def test_number_of_concurrently_walking_callers_is_limited() -> None:
     limit, gate = WalkLimit(), threading.Event()
     first = [await begun(limit, b"%d" % number, gate.wait) for number in range(CALLERS)]
     last = await begun(limit, b"last", gate.is_set)
@@ -99,7 +99,7 @@ async def test_only_so_many_callers_walk_at_a_time() -> None:
     await asyncio.gather(*first)
 
 
-def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() -> None:
+def test_inline_row_limit_drops_for_concurrent_reads_or_slow_rules() -> None:
     limit = WalkLimit()
     plain = Access.of([[(f"/team/{number}/**", "-r--l---") for number in range(100)]])
     slow = Access.of([[(f"/team/*a*{number}", "-r--l---") for number in range(100)]])
@@ -117,7 +117,7 @@ def test_who_reads_much_at_once_or_has_slow_rules_reads_little_without_a_turn() 
         assert (again, slowly) == (999, FEW)
 
 
-def test_the_window_slides_for_each_name_and_no_refusal_prolongs_the_wait() -> None:
+def test_rate_limit_window_slides_per_name_and_ignores_refused_attempts() -> None:
     attempts = RateLimit(limit=2, window_s=10)
     attempts.take("a", 0.0)
     attempts.take("a", 5.0)
@@ -131,7 +131,7 @@ def test_the_window_slides_for_each_name_and_no_refusal_prolongs_the_wait() -> N
     attempts.take("a", 15.0)
 
 
-def test_memory_is_bounded_and_the_idlest_go_first() -> None:
+def test_rate_limiter_evicts_the_least_recently_used_name() -> None:
     attempts = RateLimit(limit=1, window_s=1000, max_names=3)
     for at, name in enumerate("abc"):
         attempts.take(name, float(at))
@@ -157,7 +157,7 @@ def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
     assert budget.left == 1000
 
 
-def test_json_weighs_at_least_what_it_takes() -> None:
+def test_json_size_estimate_covers_the_parsed_size() -> None:
     def size(value: object) -> int:
         parts = [*value, *value.values()] if isinstance(value, dict) else value
         return sys.getsizeof(value) + (sum(map(size, parts)) if isinstance(parts, list) else 0)
