@@ -7,7 +7,7 @@ from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.errors import UnavailableError
 
 
-async def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
+async def test_waiters_share_one_failed_query_to_an_unavailable_store() -> None:
     asked: list[int] = []
     goes_on = threading.Event()
 
@@ -28,7 +28,7 @@ async def test_who_waits_for_a_store_that_is_away_waits_once() -> None:
     assert len(asked) == 2
 
 
-async def test_an_answer_covers_only_what_was_asked_before_it() -> None:
+async def test_catch_up_sees_every_write_made_before_the_call() -> None:
     written, known = [0], [0]
     caretaker = LeaderTracker(lambda: known.append(written[-1]))
     for number in range(20):
@@ -37,5 +37,5 @@ async def test_an_answer_covers_only_what_was_asked_before_it() -> None:
         assert known[-1] == number
 
 
-async def test_a_node_alone_asks_nobody() -> None:
+async def test_catch_up_without_a_shared_store_returns_immediately() -> None:
     await LeaderTracker().catch_up()
