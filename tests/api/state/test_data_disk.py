@@ -11,14 +11,14 @@ from tests.api.conftest import Browser
 from tests.support.mounts import mounted
 
 
-def test_health_goes_by_the_share_of_the_disk_that_is_used(tmp_path: Path) -> None:
+def test_health_depends_on_the_used_share_of_the_disk(tmp_path: Path) -> None:
     assert disk_status(0.0) == disk_status(0.90) == "healthy"
     assert disk_status(0.901) == disk_status(0.98) == "degraded"
     assert disk_status(0.981) == disk_status(1.0) == "unhealthy"
     assert disk_use(None) == 0 <= disk_use(tmp_path) <= 1
 
 
-def test_a_disk_that_fails_and_can_only_be_read_is_not_healthy(tmp_path: Path) -> None:
+def test_read_only_disk_is_unhealthy(tmp_path: Path) -> None:
     with mounted(tmp_path):
         assert disk_status(disk_use(tmp_path)) == "healthy"
         subprocess.run(["mount", "-o", "remount,ro", tmp_path], check=True)
