@@ -4,7 +4,7 @@ from tests.api.asking import put, snapshot
 from tests.api.conftest import Browser
 
 
-def test_reading_the_past_or_a_fork_leaves_nothing_behind(call: Browser) -> None:
+def test_reading_a_snapshot_or_fork_leaks_no_listeners(call: Browser) -> None:
     put(call, "/a", b"a")
     snapshot(call, "old")
     assert call.status("POST", "/versions/forks", json={"name": "draft"}) == 201
