@@ -33,7 +33,7 @@ def ask(call: Browser, origin: str = APP, method: str = "PUT", names: str = "") 
     return call("OPTIONS", "/files/a", headers=headers, token="")
 
 
-def test_a_page_that_may_call_is_told_what_it_may_do(open_call: Browser) -> None:
+def test_preflight_from_an_allowed_origin_lists_methods_and_headers(open_call: Browser) -> None:
     reply = ask(open_call, names="authorization,x-aeorsync-base")
     assert (reply.status_code, reply.content) == (204, b"")
     assert reply.headers["access-control-allow-origin"] == APP
@@ -44,7 +44,7 @@ def test_a_page_that_may_call_is_told_what_it_may_do(open_call: Browser) -> None
     assert "x-request-id" in reply.headers
 
 
-def test_fields_that_libraries_add_keep_no_page_out(open_call: Browser) -> None:
+def test_preflight_allows_headers_that_libraries_add(open_call: Browser) -> None:
     reply = ask(open_call, names="cache-control, traceparent,x-requested-with,authorization")
     allowed = reply.headers["access-control-allow-headers"].lower().split(", ")
     assert {"cache-control", "traceparent", "x-requested-with", "authorization"} <= set(allowed)
@@ -60,7 +60,7 @@ def test_other_pages_methods_and_headers_are_refused(open_call: Browser) -> None
     assert "access-control-allow-origin" not in ask(open_call, origin="null").headers
 
 
-def test_the_page_may_read_the_answer_errors_included(open_call: Browser) -> None:
+def test_allowed_origin_may_read_responses_including_errors(open_call: Browser) -> None:
     open_call("PUT", "/files/a", content=b"1")
     for url in ("/files/a", "/files/none"):
         reply = open_call("GET", url, headers={"origin": APP})
@@ -73,13 +73,13 @@ def test_the_page_may_read_the_answer_errors_included(open_call: Browser) -> Non
     assert open_call.status("GET", "/files/a", headers={"origin": APP}, token="") == 401
 
 
-def test_without_origins_nothing_is_said(still: Browser) -> None:
+def test_no_cors_headers_are_sent_without_configured_origins(still: Browser) -> None:
     assert ask(still).status_code == 405
     reply = still("GET", "/files/a", headers={"origin": APP})
     assert not {"vary", "access-control-allow-origin"} & set(reply.headers)
 
 
-def test_every_origin_may_be_let_in() -> None:
+def test_wildcard_allows_every_origin() -> None:
     cors = Cors(frozenset({"*"}))
     scope = {"headers": [(b"origin", b"https://anything.example")]}
     assert (b"access-control-allow-origin", b"*") in cors.response_headers(scope)
