@@ -39,7 +39,7 @@ def same(call: Browser, method: str, url: str, **said: Any) -> httpx.Response:
     return second
 
 
-def test_a_lock_is_ones_own_when_the_answer_was_lost_and_a_refusal_is_not_kept(
+def test_retried_lock_file_creation_succeeds_and_errors_are_not_stored(
     call: Browser,
 ) -> None:
     lock = {"content": b"me", "headers": {"If-None-Match": "*"}}
@@ -49,7 +49,7 @@ def test_a_lock_is_ones_own_when_the_answer_was_lost_and_a_refusal_is_not_kept(
     assert again(call, "PUT", "/files/lock", "other", **lock).status_code == 201
 
 
-def test_a_write_that_others_built_upon_is_not_made_again(call: Browser) -> None:
+def test_retry_does_not_overwrite_a_later_write(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"mine")
     put(call, "/a", b"theirs")
     assert again(call, "PUT", "/files/a", content=b"mine").status_code == 201
@@ -57,7 +57,7 @@ def test_a_write_that_others_built_upon_is_not_made_again(call: Browser) -> None
 
 
 @EACH_STORE
-def test_every_change_can_be_asked_for_again(call: Browser) -> None:
+def test_every_change_can_be_retried(call: Browser) -> None:
     put(call, "/a", b"a")
     large, merge = b"x" * 100_000, {"Content-Type": "application/merge-patch+json"}
     steps: list[tuple[str, str, dict[str, Any]]] = [
@@ -85,7 +85,7 @@ def test_every_change_can_be_asked_for_again(call: Browser) -> None:
         same(call, method, url, name=f"{number}", **said)
 
 
-def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
+def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> None:
     """Every new endpoint must be classified here."""
     others = {
         f"{row.method} {row.path}"
@@ -113,7 +113,7 @@ def test_what_takes_no_id_changes_nothing_or_may_be_repeated_as_it_is() -> None:
 
 
 @EACH_STORE
-def test_a_new_key_is_told_again_and_kept_nowhere_in_the_clear(call: Browser) -> None:
+def test_new_key_is_replayed_but_not_stored_in_plain_text(call: Browser) -> None:
     told = same(call, "POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()
     assert call.status("GET", "/files", token=told["key"]) == 200
     here = call.here.node.folder
@@ -123,7 +123,7 @@ def test_a_new_key_is_told_again_and_kept_nowhere_in_the_clear(call: Browser) ->
 
 
 @EACH_STORE
-def test_an_id_of_another_request_is_refused_and_nothing_changes(call: Browser) -> None:
+def test_idempotency_key_reused_for_another_request_is_rejected(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"one")
     for other, (url, said) in {
         "body": ("/files/a", {"content": b"other"}),
@@ -135,7 +135,7 @@ def test_an_id_of_another_request_is_refused_and_nothing_changes(call: Browser) 
     assert files(call.repository) == {"/a": b"one"}
 
 
-def test_an_id_belongs_to_the_key_that_used_it(call: Browser) -> None:
+def test_idempotency_key_is_scoped_to_its_api_key(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"one")
     text, _ = call.here.make_key()
     mine = again(call, "PUT", "/files/a", content=b"two", token=text)
@@ -143,7 +143,7 @@ def test_an_id_belongs_to_the_key_that_used_it(call: Browser) -> None:
     assert call.read("/a") == b"two"
 
 
-def test_what_is_no_id_or_no_name_of_a_commit_is_refused(still: Browser) -> None:
+def test_invalid_idempotency_key_or_commit_op_is_rejected(still: Browser) -> None:
     for text in ("", '""', "x" * 256, "\t\x01"):
         assert still.status("PUT", "/files/new", headers={"Idempotency-Key": text}) == 400, text
     body = {"op": "x" * 65, "files": [{"path": "/new", "chunks": []}]}
@@ -151,7 +151,7 @@ def test_what_is_no_id_or_no_name_of_a_commit_is_refused(still: Browser) -> None
 
 
 @EACH_STORE
-def test_an_id_is_known_for_a_day(call: Browser) -> None:
+def test_idempotency_key_expires_after_a_day(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"one")
     call.here.wait(LIFE_MS + 60_000)
     assert again(call, "PUT", "/files/a", content=b"two").status_code == 201
@@ -159,7 +159,7 @@ def test_an_id_is_known_for_a_day(call: Browser) -> None:
 
 
 @EACH_STORE
-def test_many_answers_make_the_oldest_go(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_stored_responses_are_evicted(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     for module in ("store.tables", "shared.records"):
         monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_ANSWERS", 2_500)
     for number in range(10):
@@ -173,7 +173,7 @@ def test_many_answers_make_the_oldest_go(call: Browser, monkeypatch: pytest.Monk
 
 
 @EACH_STORE
-def test_of_many_at_once_one_is_carried_out(call: Browser) -> None:
+def test_concurrent_retries_are_executed_once(call: Browser) -> None:
     async def main() -> list[httpx.Response]:
         said = {"json": {"label": "once"}, "headers": {"Idempotency-Key": ID}}
         return await asyncio.gather(*(call.client.post("/auth/keys", **said) for _ in range(10)))
@@ -187,7 +187,7 @@ def test_of_many_at_once_one_is_carried_out(call: Browser) -> None:
 # Commits, which also have operation ids
 
 
-def test_a_commit_can_be_heard_of_again_and_names_the_version_that_was_deleted_since(
+def test_commit_result_is_replayed_after_its_file_was_deleted(
     call: Browser,
 ) -> None:
     body = {"op": "mine", "files": [{"path": "/a", "base": "", "chunks": []}]}
@@ -201,7 +201,7 @@ def test_a_commit_can_be_heard_of_again_and_names_the_version_that_was_deleted_s
     assert call.json("POST", "/sync/seen", json={"versions": seen})["past"] == ["/a"]
 
 
-def test_nothing_is_told_of_what_failed_has_no_name_or_is_of_somebody_else(call: Browser) -> None:
+def test_failed_unnamed_or_foreign_commit_is_not_found(call: Browser) -> None:
     body = {"op": "bad", "files": [{"path": "/a", "chunks": ["0" * 64]}]}
     assert call.status("POST", "/blobs/commit", json=body) == 400
     good = {"files": [{"path": "/a", "chunks": []}]}
@@ -268,7 +268,7 @@ def test_a_repeat_settles_no_conflict_that_came_since(
 
 
 @pytest.mark.parametrize("trouble", ["full", "read-only"])
-def test_a_file_that_was_stored_gets_its_answer_though_no_other_is_taken_by_now(
+def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
     call: Browser, monkeypatch: pytest.MonkeyPatch, trouble: str
 ) -> None:
     body = random.Random(1).randbytes(3_000_000)
