@@ -28,7 +28,7 @@ def test_the_document_lists_every_endpoint(document: Any) -> None:
     assert {row.path for row in ENDPOINTS if not row.is_described} == {"/dav/{path:path}"}
 
 
-def test_every_reference_leads_to_a_type_whose_name_programs_can_use(document: Any) -> None:
+def test_every_reference_resolves_and_schema_names_are_identifiers(document: Any) -> None:
     schemas = set(document["components"]["schemas"])
     used = {part.split('"')[0] for part in json.dumps(document).split("#/components/schemas/")[1:]}
     assert {"Problem"} <= used <= schemas
@@ -64,7 +64,7 @@ def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> No
     assert {one.name for row in open_to_pages for one in row.tells} <= set(cors._EXPOSED_HEADERS)
 
 
-def test_every_operation_has_a_name_of_its_own_and_its_parameters(document: Any) -> None:
+def test_operations_have_unique_ids_and_declare_their_path_parameters(document: Any) -> None:
     operations = [
         (path, operation)
         for path, methods in document["paths"].items()
@@ -78,6 +78,6 @@ def test_every_operation_has_a_name_of_its_own_and_its_parameters(document: Any)
         assert "default" in operation["responses"]
 
 
-def test_reading_and_looking_may_both_be_answered_with_not_modified(document: Any) -> None:
+def test_get_and_head_document_304(document: Any) -> None:
     told = document["paths"]["/files/{path}"]
     assert "304" in told["get"]["responses"].keys() & told["head"]["responses"].keys()
