@@ -47,7 +47,7 @@ METHODS = {"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "PURGE"}
         ("PUT", b"/r/1/s/2", "/r/{room}/s/{seat}", b"/r/1/s/2", {"room": "1", "seat": "2"}),
     ],
 )
-def test_the_most_exact_row_answers(
+def test_most_specific_route_matches(
     method: str, raw: bytes, path: str, prefix: bytes, segments: dict[str, str]
 ) -> None:
     match = ROUTER.find(method, raw)
@@ -58,7 +58,7 @@ def test_the_most_exact_row_answers(
 @pytest.mark.parametrize(
     "raw", [b"/", b"/thing", b"/thingsx", b"/peers", b"/peers/", b"/peers/a/b", b"/r/1/s/"]
 )
-def test_no_row_answers_what_none_was_made_for(raw: bytes) -> None:
+def test_unknown_path_matches_no_route(raw: bytes) -> None:
     with pytest.raises(RouteError):
         ROUTER.find("GET", raw)
 
@@ -71,7 +71,7 @@ def test_no_row_answers_what_none_was_made_for(raw: bytes) -> None:
         (b"x=1&name=", "/things/found"),
     ],
 )
-def test_a_row_may_need_a_parameter(query: bytes, path: str) -> None:
+def test_route_may_require_a_query_parameter(query: bytes, path: str) -> None:
     assert ROUTER.find("GET", b"/things/found", query).endpoint.path == path
 
 
@@ -83,7 +83,7 @@ def allowed(router: Router, method: str, path: str) -> str:
     pytest.fail(f"{method} {path} is answered")
 
 
-def test_the_methods_of_all_fitting_rows_are_allowed() -> None:
+def test_allow_lists_the_methods_of_all_matching_routes() -> None:
     assert allowed(ROUTER, "PUT", "/things/make") == "GET, HEAD, POST"
     assert allowed(ROUTER, "PUT", "/peers/all") == "GET, HEAD"
 
@@ -93,7 +93,7 @@ def test_a_segment_that_is_not_text_is_refused() -> None:
         ROUTER.find("DELETE", b"/peers/%ff")
 
 
-def test_an_endpoint_that_is_asked_with_a_wrong_method_says_which_are_right() -> None:
+def test_every_endpoint_reports_its_allowed_methods() -> None:
     for path in {row.path for row in ENDPOINTS if "{" not in row.path}:
         rows = [row for row in ENDPOINTS if row.path == path]
         right = {row.method for row in rows}
