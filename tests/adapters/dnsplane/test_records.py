@@ -55,7 +55,7 @@ def test_record_changed_by_someone_else_is_not_deleted(repository: Repository) -
     assert held(repository) == [LONGER]
 
 
-def test_a_record_that_comes_back_changes_the_file_that_a_person_named(
+def test_returning_record_updates_the_file_that_a_user_named(
     repository: Repository,
 ) -> None:
     put(repository, "/dnsrecords/mine.json", b" " + A)
@@ -116,7 +116,7 @@ def test_response_timestamp_is_the_time_of_the_last_change() -> None:
     repository.close()
 
 
-def test_a_file_that_somebody_gave_another_record_keeps_it(repository: Repository) -> None:
+def test_file_edited_to_hold_another_record_keeps_it(repository: Repository) -> None:
     take(repository, "x", A)
     (path,) = (path for path in files(repository) if path.endswith(".json"))
     put(repository, path, B)
@@ -127,7 +127,7 @@ def test_a_file_that_somebody_gave_another_record_keeps_it(repository: Repositor
 
 
 @pytest.mark.parametrize("later", [(), (A,)], ids=["deleted", "changed"])
-def test_a_snapshot_takes_nothing_that_is_in_conflict_with_its_record(
+def test_snapshot_does_not_remove_a_version_that_conflicts_with_its_record(
     repository: Repository, later: tuple[bytes, ...]
 ) -> None:
     take(repository, "x", A)
@@ -163,7 +163,7 @@ def test_a_record_that_was_saved_on_windows_stays_a_record(repository: Repositor
     assert held(repository) == [A]
 
 
-def test_of_two_files_with_one_record_that_which_is_changed_is_sent(
+def test_updated_record_is_sent_when_two_files_hold_the_same_record(
     repository: Repository,
 ) -> None:
     put(repository, "/dnsrecords/a.json", A)
@@ -179,7 +179,7 @@ def test_a_snapshot_without_a_real_time_is_dated_now(repository: Repository, at_
     assert entry_at(repository, path).versions[0].mtime > 0
 
 
-def test_a_typo_in_a_file_does_not_take_its_record_away_nor_bring_back_a_deleted_one() -> None:
+def test_invalid_file_keeps_its_last_valid_record_unless_it_was_deleted() -> None:
     clock, path = FakeClock(), parse("/dnsrecords/mine.json")
     with closing(memory_repository(wall=clock)) as repository:
         for text in (A, LONGER, LONGER[:-1], b""):

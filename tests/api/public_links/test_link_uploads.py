@@ -163,9 +163,7 @@ def test_download_link_rejects_uploads_and_history_names_an_upload_link(
     assert told["author"]["label"] == "Yearbook"
 
 
-def test_name_that_is_invalid_after_stripping_dots_is_rejected(
-    call: Browser, share: Make
-) -> None:
+def test_name_that_is_invalid_after_stripping_dots_is_rejected(call: Browser, share: Make) -> None:
     url = share(INBOX, hand_in=True)["url"]
     statuses = [hand_in(call, url, name).status_code for name in ("...%252e", "...%252e/a")]
     assert (statuses, stored(call)) == ([400, 400], {})

@@ -227,7 +227,9 @@ def test_password_is_required_before_anything_is_revealed(call: Browser, share: 
     assert ask(call, url, PAGE, headers=known).status_code == 401
 
 
-def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(call: Browser, share: Make) -> None:
+def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
+    call: Browser, share: Make
+) -> None:
     put(call, "/a", b"1")
     one, other = (share("/a", password=word)["url"] for word in ("one", "other"))
     assert ask(call, one, password="one").status_code == 200

@@ -84,7 +84,9 @@ def test_link_does_not_return_to_its_old_path_after_an_unrelated_deletion(
     assert ask(call, url).status_code == 404
 
 
-def test_file_that_another_key_put_at_the_old_path_is_not_served(call: Browser, share: Make) -> None:
+def test_file_that_another_key_put_at_the_old_path_is_not_served(
+    call: Browser, share: Make
+) -> None:
     put(call, "/plan", b"shared")
     url = share("/plan")["url"]
     bobs = call.json("POST", "/auth/keys", json={})["key"]
@@ -94,7 +96,9 @@ def test_file_that_another_key_put_at_the_old_path_is_not_served(call: Browser, 
     assert ask(call, url).status_code == 404
 
 
-def test_file_hidden_from_the_mover_stays_in_place_with_its_link(call: Browser, share: Make) -> None:
+def test_file_hidden_from_the_mover_stays_in_place_with_its_link(
+    call: Browser, share: Make
+) -> None:
     put(call, "/d/open", b"1")
     put(call, "/d/closed", b"2")
     urls = [share(path)["url"] for path in ("/d/open", "/d/closed")]
@@ -103,7 +107,9 @@ def test_file_hidden_from_the_mover_stays_in_place_with_its_link(call: Browser, 
     assert [ask(call, url).content for url in urls] == [b"1", b"2"]
 
 
-def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(call: Browser, share: Make) -> None:
+def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(
+    call: Browser, share: Make
+) -> None:
     put(call, "/docs/a", b"1")
     key = call.here.key(("/docs/**", "-r--l---"))
     url = share("/docs/a", token=key)["url"]
@@ -113,7 +119,9 @@ def test_link_is_suspended_while_its_file_is_outside_the_rules_of_its_key(call: 
     assert ask(call, url).content == b"1"
 
 
-def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(call: Browser, share: Make) -> None:
+def test_key_does_not_learn_the_hidden_path_that_its_shared_file_moved_to(
+    call: Browser, share: Make
+) -> None:
     put(call, "/docs/a")
     key = call.json("POST", "/auth/keys", json={"rules": [{"/docs/**": "-r--l---"}]})["key"]
     made = share("/docs/a", token=key)

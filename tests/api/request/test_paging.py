@@ -85,9 +85,7 @@ def test_page_reports_limit_and_next_and_after_must_be_in_the_folder(still: Brow
     assert (reply.status_code, "/d" in reply.json()["error"]) == (400, True)
 
 
-def test_pages_respect_globs_and_key_rules(
-    call: Browser, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_pages_respect_globs_and_key_rules(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     fill(call, *(f"/d/{at:02d}.{'txt' if at % 9 == 0 else 'jpg'}" for at in range(60)), "/e/x")
     token, _ = call.here.make_key(rules=read_rules([{"/d/*5.jpg": "-r--l---"}]))
     texts = [f"/d/{at:02d}.txt" for at in range(0, 60, 9)]

@@ -44,9 +44,7 @@ def test_encrypted_positions_match_those_of_released_nodes() -> None:
 
 @settings(max_examples=25)
 @given(PLACES, st.integers(0, 10_000), st.integers(1, 255))
-def test_tampered_position_is_rejected(
-    place: FeedPosition, at: int, flip: int
-) -> None:
+def test_tampered_position_is_rejected(place: FeedPosition, at: int, flip: int) -> None:
     sealed = bytearray.fromhex(MINE.encrypt_position(place))
     sealed[at % len(sealed)] ^= flip
     assert MINE.decrypt_position(sealed.hex()) is None

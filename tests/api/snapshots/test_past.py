@@ -123,9 +123,7 @@ def test_file_with_missing_content_does_not_block_restoring_the_others(
     assert call.status("POST", "/versions/restore/d/a.txt", json={"at": days[0]}) == 503
 
 
-def test_restore_to_a_time_follows_a_later_folder_rename(
-    call: Browser, days: list[int]
-) -> None:
+def test_restore_to_a_time_follows_a_later_folder_rename(call: Browser, days: list[int]) -> None:
     call("PATCH", "/files/d", json={"to": "/e"})
     later(call, 5)
     put(call, "/e/a.txt", b"after the move")
@@ -154,9 +152,7 @@ def test_long_history_is_paginated(call: Browser) -> None:
 
 
 @pytest.mark.parametrize("way", ["at", "version", "snapshot"])
-def test_restore_honors_if_match(
-    call: Browser, days: list[int], way: str
-) -> None:
+def test_restore_honors_if_match(call: Browser, days: list[int], way: str) -> None:
     snapshot(call, "s")
     seen = call("HEAD", "/files/d/a.txt").headers["etag"]
     put(call, "/d/a.txt", b"thursday")

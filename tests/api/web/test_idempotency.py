@@ -159,7 +159,9 @@ def test_idempotency_key_expires_after_a_day(call: Browser) -> None:
 
 
 @EACH_STORE
-def test_oldest_stored_responses_are_evicted(call: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_stored_responses_are_evicted(
+    call: Browser, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for module in ("store.tables", "shared.records"):
         monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_ANSWERS", 2_500)
     for number in range(10):
