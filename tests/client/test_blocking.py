@@ -1,4 +1,4 @@
-"""The client that waits is the other one: same methods, same errors, no more."""
+"""The blocking client has exactly the same methods and errors as the async client."""
 
 import inspect
 import json
@@ -65,7 +65,7 @@ def test_a_forked_process_goes_on_with_the_client(client: Client, folder: str) -
                     file.read()
                 client.put(f"{folder}/child", client.read(f"{folder}/a"))
                 client.close()
-            except BaseException:  # noqa: BLE001  # it must not go on with the tests
+            except BaseException:  # noqa: BLE001  # the child must not continue the test run
                 os._exit(1)
             os._exit(0)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
@@ -155,7 +155,7 @@ def test_a_pool_of_processes_may_be_given_the_client(client: Client, folder: str
     for method in ("fork", "spawn"):
         with get_context(method).Pool(1) as pool:
             assert pool.map(client.exists, [f"{folder}/a", f"{folder}/b"]) == [True, False]
-            # To be ended instead, a pool of Python's now and then waits for ever.
+            # Terminating a multiprocessing pool instead occasionally hangs.
             pool.close()
             pool.join()
 

@@ -1,4 +1,4 @@
-"""Patience: what is tried again, and what never is."""
+"""Which requests the client retries, and which it never retries."""
 
 from collections.abc import Awaitable, Callable
 
@@ -21,7 +21,7 @@ from tests.support.peer import answer
 
 
 class Server:
-    """Answers what it is told to, in order."""
+    """A fake server that returns the given responses in order."""
 
     def __init__(self, *answers: httpx.Response | httpx.TransportError) -> None:
         self.answers = list(answers)
@@ -49,7 +49,7 @@ GOOD = b"{}"
 
 
 def second_call(server: Server, method: str = "GET", body: object = None) -> object:
-    """What a client gets whose first call the server has answered."""
+    """Return the result of a client's second request, after its first one succeeded."""
     server.answers.insert(0, answer(200, GOOD))
 
     async def main() -> object:

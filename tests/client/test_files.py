@@ -1,4 +1,4 @@
-"""Storing and fetching files: as they are, in bounded memory, and never half."""
+"""Uploads and downloads are exact, use bounded memory and never leave a partial file."""
 
 import asyncio
 import fcntl
@@ -29,9 +29,9 @@ from tests.client.conftest import client_of, write
 from tests.support.nodes import NodeProcess
 
 MIDDLE = 1_100_000
-"""More than goes in one request."""
+"""A size that is too large for a single request."""
 LONG = 9_000_000
-"""Several batches of chunks."""
+"""A size that needs several batches of chunks."""
 
 
 @pytest.mark.parametrize("size", [0, 1, 1 << 20, (1 << 20) + 1, LONG])
@@ -126,7 +126,7 @@ def test_only_what_the_server_lacks_is_sent(
 
     async def noted(self: AsyncClient, chunks: list[Chunk], **how: int) -> None:
         await send(self, chunks, **how)
-        sent.extend(chunks)  # what was under way when it broke need not have arrived
+        sent.extend(chunks)  # count only chunks whose upload completed
 
     monkeypatch.setattr(AsyncClient, "send_chunks", noted)
     client.put(f"{folder}/b", body[:100] + b"!" + body[100:])
@@ -148,7 +148,7 @@ def test_an_interrupted_upload_resumes(
         if calls == 5:
             raise UnavailableError("the connection broke")
         await send(self, chunks, **how)
-        sent.extend(chunks)  # what was under way when it broke need not have arrived
+        sent.extend(chunks)  # count only chunks whose upload completed
 
     monkeypatch.setattr(AsyncClient, "send_chunks", broken)
     with pytest.raises(UnavailableError, match="broke"):

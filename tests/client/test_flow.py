@@ -1,4 +1,4 @@
-"""What a call yields: a wait that was cancelled, or somebody else's `close`, loses nothing."""
+"""Result iterators lose no items when a wait is cancelled or another task calls `close`."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -10,7 +10,7 @@ from tests.support.loops import run, until
 
 
 class Source:
-    """Batches that come when they are told to."""
+    """A source that yields batches as the test supplies them."""
 
     def __init__(self) -> None:
         self.coming: asyncio.Queue[list[int]] = asyncio.Queue()

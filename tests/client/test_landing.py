@@ -1,4 +1,4 @@
-"""What `aeorsync get` and `Client.get` leave on a disk, whatever a server tells and others do."""
+"""`aeorsync get` and `Client.get` write safely despite hostile servers and local users."""
 
 import os
 import threading
@@ -41,7 +41,7 @@ def fetch(to: Path, told: Entry, body: bytes = BODY, *, overwrite: bool = True) 
 
 
 def staged_name(to: Path) -> Path:
-    """The name under which a file lies until it is whole."""
+    """Return the temporary path that a download uses until it is complete."""
     with PartialDownload(to, entry(), overwrite=True):
         [name] = [one for one in to.parent.iterdir() if one.name.startswith(TEMP_PREFIX)]
     return name
@@ -58,7 +58,7 @@ def sentinel(tmp_path: Path) -> Path:
 def test_a_temporary_file_of_another_user_is_not_written_to(
     tmp_path: Path, sentinel: Path
 ) -> None:
-    """Class A: a hard link, or a link, that waits where a download will be written."""
+    """Class A: a hard link or symlink is planted at the download's temporary path."""
     to = tmp_path / "a"
     staged = staged_name(to)
     os.link(sentinel, staged)
@@ -79,7 +79,7 @@ def test_a_temporary_file_of_another_user_is_not_written_to(
 def test_two_do_not_fetch_into_one_place_on_a_disk_that_names_another_owner(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else the first would give the final name to the half file of the second."""
+    """Otherwise the first download would rename the second one's partial file into place."""
     monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
     with PartialDownload(tmp_path / "a", entry(), overwrite=True), pytest.raises(BusyError):
         fetch(tmp_path / "a", entry())
@@ -105,7 +105,7 @@ def test_a_link_at_the_goal_is_replaced_and_not_followed(tmp_path: Path, sentine
 
 
 def test_bytes_beyond_the_announced_size_are_not_written(tmp_path: Path) -> None:
-    """Class E, F: a body without end."""
+    """Class E, F: an endless response body."""
     to = tmp_path / "a"
     with PartialDownload(to, entry(), overwrite=False) as part:
         part.begin()
@@ -119,13 +119,13 @@ def test_bytes_beyond_the_announced_size_are_not_written(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("number", [1 << 62, 1 << 63, -(1 << 63) - 1, 1 << 80])
 def test_an_out_of_range_mtime_is_not_set(tmp_path: Path, number: int) -> None:
-    """Class E: numbers that no disk can hold."""
+    """Class E: timestamps that no file system can store."""
     fetch(tmp_path / "a", entry(mtime_ns=number))
     assert abs((tmp_path / "a").stat().st_mtime - time.time()) < 600
 
 
 class Teller(HostileServer):
-    """Speaks what `aeorsync get` needs beside that."""
+    """A hostile server with the additional methods that `aeorsync get` needs."""
 
     is_private = False
 
@@ -134,7 +134,7 @@ class Teller(HostileServer):
 
 
 def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, str]:
-    """Fetch what a server tells into a folder; returns the problems by their paths."""
+    """Download the server's listing into a folder and return the problems by path."""
     honest = {"files_added": [a_file("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
     server = Teller([a_page(**changes, **honest)])
     report = TransferReport()
@@ -147,7 +147,7 @@ def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, st
 
 @pytest.mark.parametrize("target", ["", "a\0b", "x" * 5000])
 def test_an_invalid_symlink_target_is_reported(tmp_path: Path, target: str) -> None:
-    """Class G: targets."""
+    """Class G: symlink targets."""
     assert [*get(tmp_path / "in", symlinks_added=[a_link("/l", target)])] == ["/l"]
 
 
@@ -160,7 +160,7 @@ def test_no_name_from_the_server_escapes_the_destination_folder(
     files = [a_file(f"/{text}") for text in bad if text]
     problems = get(tmp_path / "in", force=True, files_added=files)
     for text in filter(None, bad):
-        # Of a folder that cannot be, nothing more is told.
+        # Files below an invalid folder are not reported separately.
         assert any(f"/{text}".startswith(path) for path in problems), text
     assert [one.name for one in (tmp_path / "in").rglob("*") if one.is_file()] == ["honest"]
     assert sentinel.read_text() == "sentinel"
@@ -168,7 +168,7 @@ def test_no_name_from_the_server_escapes_the_destination_folder(
 
 
 def test_nothing_lands_behind_a_link(tmp_path: Path, sentinel: Path) -> None:
-    """Class A: git CVE-2024-32002: one that was here, and one that comes with what is in it."""
+    """Class A: git CVE-2024-32002: an existing symlink, and one sent along with its contents."""
     (tmp_path / "in").mkdir()
     (tmp_path / "in/here").symlink_to(sentinel.parent)
     names = [f"/{folder}/{name}" for folder in ("here", "told") for name in ("secret", "new")]
@@ -184,7 +184,7 @@ def test_nothing_lands_behind_a_link(tmp_path: Path, sentinel: Path) -> None:
 
 
 def test_nothing_lands_behind_a_link_that_is_swapped_in(tmp_path: Path, sentinel: Path) -> None:
-    """Class A: rsync CVE-2026-53795: a parent that changes between the look and the act."""
+    """Class A: rsync CVE-2026-53795: a parent directory changes between check and use."""
     root, away = tmp_path / "in", tmp_path / "away"
     (root / "d").mkdir(parents=True)
     done = threading.Event()

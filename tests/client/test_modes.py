@@ -1,4 +1,4 @@
-"""The mode of an entry is what the server looked up, or None."""
+"""An entry's mode is the one that the server reported, or None."""
 
 from contextlib import closing
 from pathlib import Path

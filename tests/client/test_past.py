@@ -1,11 +1,11 @@
-"""What a server tells of the past of a path in two lists is one list, each version once."""
+"""The server's two history lists are merged into one list without duplicates."""
 
 from aeorsync.client.model import HistoryRow, Kept, Version
 from aeorsync.client.past import merge_versions
 
 
 def row(snapshot: str, change: str, version: str | None = None, at: int = 0) -> HistoryRow:
-    """A state that a snapshot saw, or the present one."""
+    """Build a history row for a snapshot or for the current state."""
     return HistoryRow(
         id="",
         snapshot=snapshot,

@@ -1,4 +1,4 @@
-"""Programs import all that the library takes and gives from `aeorsync`; released names stay."""
+"""All public types are importable from `aeorsync`, and released names stay importable."""
 
 import inspect
 import subprocess
@@ -199,7 +199,7 @@ def test_a_moved_name_is_the_same_thing_and_others_are_still_missing() -> None:
 
 
 def _types(hint: object) -> set[type]:
-    """The types of this package in an annotation, and in the fields of these."""
+    """Return this package's types in an annotation, including the types of their fields."""
     found = {one for inner in get_args(hint) for one in _types(inner)}
     if isinstance(hint, type) and hint.__module__.startswith("aeorsync"):
         found.add(hint)

@@ -1,4 +1,4 @@
-"""What `Client.open` gives is a binary file, for everything that reads files."""
+"""`Client.open` returns a binary file object that works wherever a file is expected."""
 
 import csv
 import io

@@ -87,7 +87,7 @@ def test_only_visible_rows_are_rendered_and_scrolling_is_fast(archive: Page) -> 
     session.send("Performance.enable")
 
     def spent() -> float:
-        """Seconds that the page itself worked; how long a frame lasts is up to the machine."""
+        """Return the page's CPU time in seconds. Frame time would depend on the machine."""
         metrics = session.send("Performance.getMetrics")["metrics"]
         return next(one["value"] for one in metrics if one["name"] == "ThreadTime")
 

@@ -1,4 +1,4 @@
-"""The console says what a private folder is, asks for no passphrase, and changes nothing in it."""
+"""The console explains private folders, asks for no passphrase and never modifies them."""
 
 from collections.abc import Iterator
 from pathlib import Path

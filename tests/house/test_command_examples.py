@@ -9,7 +9,7 @@ from tests.cli.test_errors import COMMANDS
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
-PAGES.remove(ROOT / "docs/formats.md")  # its files begin with the program's name
+PAGES.remove(ROOT / "docs/formats.md")  # the file formats there begin with the program's name
 SHOWN = re.compile(r"(?:`|^    (?:\S*\$ )?)aeorsync ([a-z][^`#|\n]*)", re.MULTILINE)
 
 

@@ -1,4 +1,4 @@
-"""The diagrams of the docs show the tables as they are."""
+"""The diagrams in the docs match the state tables in the code."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""docs/folders.md names everything that a folder client says and takes."""
+"""docs/folders.md mentions every state, event, setting and flag of folder sync."""
 
 import re
 from pathlib import Path
@@ -17,7 +17,7 @@ SYNC = (ROOT / "aeorsync/cli/sync/command.py").read_text()
 
 
 def unnamed(words: set[str]) -> set[str]:
-    """Return those of the words that the page does not name."""
+    """Return the words that the page does not mention."""
     return {
         word for word in words if not re.search(rf"(?<![\w-]){re.escape(word)}(?![\w-])", PAGE)
     }

@@ -1,4 +1,4 @@
-"""What a request changes goes with the request's intent: its author, its refusal, who waits."""
+"""Every change made by an API request carries that request's `Intent`."""
 
 import ast
 import re
@@ -13,7 +13,7 @@ CHANGES = re.compile(
 )
 INTENT = re.compile(r"by|call\.intent|Intent\(.*\)")
 BY_ITSELF = {"operations/jobs.py", "state/dav_reads.py"}
-"""What the node does by its timetable, or in one batch for many requests."""
+"""Modules that make scheduled changes, or one batched change for many requests."""
 
 
 def _may_change(node: ast.expr) -> bool:
@@ -21,7 +21,7 @@ def _may_change(node: ast.expr) -> bool:
 
 
 def _calls(source: str) -> list[tuple[str, list[str]]]:
-    """What is called, and with what; a function that a thread calls counts as called."""
+    """Return mutating calls with their arguments, including functions passed to a thread."""
     found = []
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Call) and any(map(_may_change, (node.func, *node.args[:1]))):

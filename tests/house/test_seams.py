@@ -1,4 +1,4 @@
-"""Each outside fact has one door, so that a simulation can stand in it."""
+"""Randomness, threads and time are confined to a few modules that a simulation can replace."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ DOORS = {
     ),
     "threads": (
         r"\bThreadPoolExecutor\b|\bthreading\.Thread\(",
-        # Programs beside a server: the portal of synchronous callers, a folder's watch and hashes.
+        # Client-side code also uses threads: the blocking client, folder watching and hashing.
         {
             "runtime/concurrency/threads.py",
             "runtime/concurrency/loop_thread.py",

@@ -1,4 +1,4 @@
-"""One idea has one word: see `docs/design.md`."""
+"""Each concept has one term. See the glossary in `docs/design.md`."""
 
 import re
 from collections.abc import Iterator
@@ -7,11 +7,11 @@ from pathlib import Path
 from tests.house.test_house import PACKAGE, ROOT
 
 OTHERWISE = {"SettleRequest", "on_demand"}
-"""A name that the OpenAPI document shows, and one in which the word means something else."""
+"""Exceptions: a released OpenAPI schema name, and a name where the word has another meaning."""
 
 
 def retired() -> set[str]:
-    """The words of the last column of the glossary."""
+    """Return the words in the last column of the glossary."""
     text = (ROOT / "docs/design.md").read_text()
     glossary = text[text.index("## Words") : text.index("## Invariants")]
     rows = re.findall(r"^\|.*\|([^|]*)\|$", glossary, re.MULTILINE)
@@ -19,7 +19,7 @@ def retired() -> set[str]:
 
 
 def names(path: Path) -> Iterator[str]:
-    """The module, and the functions and classes it defines."""
+    """Yield the names of the module and of the functions and classes that it defines."""
     yield path.stem
     yield from re.findall(r"^ *(?:async def|def|class) (\w+)[(:]", path.read_text(), re.MULTILINE)
 

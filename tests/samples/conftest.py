@@ -1,4 +1,4 @@
-"""Unpacks the samples: what was stored, and what the version that stored it said of it."""
+"""Unpacks the samples: data stored by a release, and that release's recorded responses."""
 
 import json
 import os
@@ -21,7 +21,7 @@ XATTR = "SCHILY.xattr."
 
 
 class Sample:
-    """One of them, unpacked for one test; `make` says what is in it."""
+    """A sample unpacked for one test. The `make` module describes its contents."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -31,13 +31,13 @@ class Sample:
 
     @property
     def environment(self) -> dict[str, str]:
-        """That of the person whose home it is."""
+        """The environment of the user whose home directory is in the sample."""
         home = {"XDG_STATE_HOME": str(self.path / "state")}
         home["XDG_CONFIG_HOME"] = str(self.path / "config")
         return {**os.environ, **home, "AEORSYNC_KEY": self.facts["key"]}
 
     def aeordb(self) -> AeorDB:
-        """The AeorDB node that took part, as it was."""
+        """Recreate the AeorDB peer in its recorded state."""
         state = json.loads((self.path / "aeordb.json").read_text())
         node = AeorDB(b64decode(state["seed"]), state["node_id"], [Peer(**state["peer"])])
         node.chunks = {name: b64decode(data) for name, data in state["chunks"].items()}
@@ -61,16 +61,16 @@ def name_of(archive: Path) -> str:
 
 
 def of_kind(kind: str) -> pytest.MarkDecorator:
-    """A mark that gives tests the samples of another kind as their `sample`."""
+    """Return a mark that parametrizes `sample` with the samples of another kind."""
     return pytest.mark.parametrize("sample", archives(kind), ids=name_of, indirect=True)
 
 
 @pytest.fixture(params=archives(), ids=name_of)
 def sample(request: pytest.FixtureRequest, tmp_path: Path) -> Sample:
     with tarfile.open(request.param) as archive:
-        archive.extractall(tmp_path)  # noqa: S202  # ours
+        archive.extractall(tmp_path)  # noqa: S202  # the archive is trusted
         for member in archive:
-            # As a number it would lose its last digits, and the file would seem edited.
+            # A float would lose the last digits, and the file would appear modified.
             mtime = int(Decimal(member.pax_headers.get("mtime", member.mtime)) * 10**9)
             os.utime(tmp_path / member.name, ns=(mtime, mtime), follow_symlinks=False)
             for name, value in member.pax_headers.items():
@@ -82,7 +82,7 @@ def sample(request: pytest.FixtureRequest, tmp_path: Path) -> Sample:
 
 @pytest.fixture
 def node(sample: Sample) -> Iterator[NodeProcess]:
-    """One of today that goes on with the data folder."""
+    """A node that runs the current code on the sample's data directory."""
     with NodeProcess(sample.node) as process:
         process.key = sample.facts["key"]
         yield process

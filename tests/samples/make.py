@@ -56,14 +56,14 @@ LISTS = (
     "/sync/peers",
     "/sync/members",
 )
-"""What the node is asked."""
+"""The requests whose responses are recorded."""
 SEARCHES = ("harvest", "apples pears", "täglich", "report", "收获", "replaced", "deleted")
 PASSPHRASE = "grüne Wiese"
 BUCKET_KEYS = {"AWS_ACCESS_KEY_ID": "sample", "AWS_SECRET_ACCESS_KEY": "sample"}
 
 
 def main(sample: Path, kind: str = "cluster") -> None:
-    """Make it, as one archive."""
+    """Create the sample as a single archive."""
     make = {"cluster": cluster, "private": private, "search": search, "shared": shared}[kind]
     with tempfile.TemporaryDirectory() as temporary:
         base = Path(temporary)
@@ -169,7 +169,7 @@ def shared(base: Path, world: Path) -> dict[str, object]:
 
 
 def use(a: NodeProcess, b: NodeProcess) -> str:
-    """Do what people do to a cluster; returns the key of a guest."""
+    """Put a cluster through typical use and return a guest key."""
     with a.client() as here, b.client() as there:
         begin(here)
         put(here, "notes/plan.txt", b"the second plan\n")
@@ -201,7 +201,7 @@ def use(a: NodeProcess, b: NodeProcess) -> str:
 
 
 def begin(here: httpx.Client) -> None:
-    """Make files of all kinds, and a snapshot of them."""
+    """Create files of all kinds and a snapshot of them."""
     put(here, "notes/plan.txt", b"the first plan\n")
     put(here, "notes/run.sh", b"#!/bin/sh\necho yes\n", X_AeorSync_Mode="755")
     put(here, "notes/Zoë ☂ 100%.txt", "täglich\n".encode(), X_AeorSync_Mtime="-1500.25")
@@ -217,7 +217,7 @@ def begin(here: httpx.Client) -> None:
 
 
 def allow(here: httpx.Client) -> str:
-    """Make a user, keys and settings of the cluster; returns the key of a guest."""
+    """Create a user, keys and cluster settings, and return a guest key."""
     ada = ask(here, "POST", "/system/users", username="ada", rules=[{"/notes/**": "crudl---"}])
     ask(here, "POST", "/auth/keys", label="ada's", user_id=ada["user_id"])
     guest = ask(here, "POST", "/auth/keys", label="guest", rules=GUEST, expires_in_days=3650)
@@ -237,19 +237,19 @@ def put(client: httpx.Client, path: str, data: bytes, **fields: str) -> None:
 
 
 def ask(client: httpx.Client, method: str, route: str, /, **body: object) -> dict[str, Any]:
-    """What a node answers."""
+    """Send a request and return the JSON response."""
     answer = client.request(method, route, json=body or None)
     return dict(answer.raise_for_status().json())
 
 
 def equal(a: NodeProcess, b: NodeProcess) -> None:
-    """Wait until both nodes have the same."""
+    """Wait until both nodes have the same root hash."""
     wait_until(lambda: root_of(a) == root_of(b))
 
 
 @contextmanager
 def apart(*nodes: NodeProcess) -> Iterator[None]:
-    """Let the nodes hear nothing of each other."""
+    """Disable the peer connections between the nodes for the duration of the block."""
 
     def link(node: NodeProcess, *, enabled: bool) -> None:
         with node.client() as client:
@@ -266,7 +266,7 @@ def apart(*nodes: NodeProcess) -> Iterator[None]:
 
 
 def sync(world: Path, node: NodeProcess) -> None:
-    """Folders of people: one in step with the server, and one whose download was killed."""
+    """Create two synced folders: one in sync, and one whose download was killed."""
     notes, large = world / "folders/notes", world / "folders/large"
     run(world, "sync", str(notes), f"{node.url}/notes", codes=(0, 30))
     (notes / "mine.txt").write_text("from a folder\n")
@@ -282,7 +282,7 @@ def sync(world: Path, node: NodeProcess) -> None:
 
 
 def follow(world: Path, node: NodeProcess) -> None:
-    """An AeorDB node joins, takes part for a while, and is not reached any more."""
+    """Let an AeorDB node join and sync, then disable its peer connection."""
     with node.client() as client, serving(AeorDB()) as other:
         other.join(node.url, node.key or "", other.url)
         other.peers[0].state = "active"
@@ -312,8 +312,8 @@ def follow(world: Path, node: NodeProcess) -> None:
 
 
 def told(node: NodeProcess) -> dict[str, object]:
-    """What a node says of itself, and the hashes of all files that it serves."""
-    # The tests ask again a minute later, and must find the same next run of the hourly task.
+    """Record a node's responses and the hashes of all files that it serves."""
+    # Tests repeat the requests a minute later and expect the same next run of the hourly task.
     if (left := -time.time() % 3600) < 300:
         time.sleep(left + 5)
     now_ms = int(time.time() * 1000)
@@ -340,14 +340,14 @@ def told(node: NodeProcess) -> dict[str, object]:
 
 
 def is_file(item: dict[str, object]) -> bool:
-    """Whether a listing names a file."""
+    """Return whether a listing entry is a file."""
     return item["entry_type"] == 2
 
 
 def run(
     world: Path, *arguments: str, codes: tuple[int, ...] = (0,), give: str = "", **variables: str
 ) -> None:
-    """A command as a person types it."""
+    """Run an aeorsync command in a subprocess."""
     command = [sys.executable, "-m", "aeorsync", *arguments]
     variables = environment(world) | variables
     done = subprocess.run(
@@ -357,7 +357,7 @@ def run(
 
 
 def environment(world: Path) -> dict[str, str]:
-    """That of a person whose home is in the sample."""
+    """Return the environment of a user whose home directory is in the sample."""
     home = {"XDG_STATE_HOME": str(world / "state"), "XDG_CONFIG_HOME": str(world / "config")}
     return {**os.environ, **home}
 

@@ -1,4 +1,4 @@
-"""Opens a sample with today's code, and compares it with what was recorded."""
+"""Opens a sample with the current code and compares it with the recorded responses."""
 
 import os
 import sqlite3
@@ -19,19 +19,20 @@ from tests.support.clock import skewed
 from tests.support.nodes import NodeProcess
 
 TERMS = "address bandwidth_limit compression direction enabled excludes label node_id sync_paths"
-"""What is remembered of a link; the rest is how it stands."""
+"""The stored settings of a peer connection. Its other fields are transient status."""
 MOMENTARY = {"presence", "phi", "lag_ms", "queue_size"}
-"""What is told of a member as it stands."""
+"""The transient status fields of a member."""
 FILES = "/files/?depth=-1&limit=1000"
 
 
 def assert_same_answers(sample: Sample, *flags: str, **environment: str) -> None:
-    """Start today's node on a sample, and compare its answers and files with the recorded ones."""
-    # A minute later: after a month cycles are forgotten, and after some more what was deleted.
+    """Start a node on a sample and compare its responses and files with the recorded ones."""
+    # Set the clock to a minute after the recording. Sync runs expire after a month, and deleted
+    # files some months later.
     later = sample.facts["now_ms"] // 1000 + 60 - int(time.time())
     members = sample.answers["/sync/members"]["items"]  # a single node lists none
     own = next((one for one in members if one["is_self"]), {})
-    name = own.get("name") or "the first"  # else it has that of the machine
+    name = own.get("name") or "the first"  # the default would be the hostname
     with NodeProcess(sample.node, "--name", name, *flags, **environment, **skewed(later)) as node:
         with node.client(sample.facts["key"]) as client:
             said = {path: client.get(path).json() for path in sample.answers}
@@ -46,9 +47,9 @@ def assert_same_answers(sample: Sample, *flags: str, **environment: str) -> None
                     member.pop("version", None)  # the node has been upgraded
             for path in answers:
                 if path.startswith("/versions/history/"):
-                    # The root of everything, with what the node says of itself.
+                    # The root hash also covers the node's own member record.
                     answers[path]["history"][0].pop("id")
-                    # Since versions are kept, it also lists what was deleted.
+                    # Releases with version history also list deleted versions.
                     kept = answers[path].get("kept", ())
                     answers[path]["kept"] = [one for one in kept if one.get("end") != "deleted"]
         assert list(differences(sample.answers, said)) == []
@@ -56,13 +57,13 @@ def assert_same_answers(sample: Sample, *flags: str, **environment: str) -> None
 
 
 def seen_on(node: NodeProcess) -> list[Any]:
-    """Every file and conflict. The root hash also changes with what a node says of itself."""
+    """Return all files and conflicts. The root hash would also change with member records."""
     with node.client() as client:
         return [client.get(path).json() for path in (FILES, "/sync/conflicts")]
 
 
 def differences(before: Any, now: Any, at: str = "") -> Iterator[str]:
-    """What is not as it was; new fields are none."""
+    """Yield the differences from the recorded value, ignoring new fields."""
     if isinstance(before, dict) and isinstance(now, dict):
         for name in before.keys() - MOMENTARY:
             yield from differences(before[name], now.get(name, "gone"), f"{at}.{name}")
@@ -74,24 +75,24 @@ def differences(before: Any, now: Any, at: str = "") -> Iterator[str]:
 
 
 def hash_of(client: httpx.Client, path: str) -> str:
-    """Of a file as it is served."""
+    """Return the hash of a file as the node serves it."""
     return blake3(client.get(path).raise_for_status().content).hexdigest()
 
 
 def settle_in(sample: Sample, folder: Path, url: str | None) -> None:
-    """Have the state of a folder say where the folder is now, as if it had always been there.
+    """Rewrite a synced folder's state as if the folder had always been at its current path.
 
     Args:
-        sample: Whose it is.
-        folder: One of its folders.
-        url: The server's address now; None if that has another one than it had.
+        sample: The sample that contains the folder.
+        folder: One of the sample's synced folders.
+        url: The server's current address, or None to keep the recorded address.
     """
     places = FolderRegistry(sample.path / "state/aeorsync")
     [(place, note)] = [one for one in places.all() if Path(one[1].local).name == folder.name]
     text = (place.folder / "note.json").read_text()
     text = text.replace(note.local, str(folder)).replace(note.url, url or note.url)
     (place.folder / "note.json").write_text(text)
-    # Versions that did not note the cluster named places by the address.
+    # Releases that did not record the cluster derived the state directory's name from the address.
     three = "\0".join((str(folder), note.cluster or url or note.url, note.path))
     place.folder.rename(place.folder.with_name(blake3(three.encode()).hexdigest()[:24]))
     found = f"{folder.stat().st_ino}:{os.statvfs(folder).f_fsid}"
@@ -110,7 +111,7 @@ def settle_in(sample: Sample, folder: Path, url: str | None) -> None:
 
 
 def run(sample: Sample, *arguments: str, code: int = 0) -> None:
-    """A command as the owner of the sample types it."""
+    """Run an aeorsync command in the sample's environment."""
     command = [sys.executable, "-m", "aeorsync", *arguments]
     done = subprocess.run(
         command, env=sample.environment, capture_output=True, text=True, check=False

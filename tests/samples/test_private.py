@@ -1,4 +1,4 @@
-"""A private folder of format 1 opens for ever: by the client, and by the second reader."""
+"""A format 1 private folder stays readable by the client and by the independent reader."""
 
 import io
 import zipfile
@@ -19,7 +19,7 @@ FILES = {
     "pieces.bin": (blake3(b"pieces").digest(260_000), 0o644),
     f"{'é' * 127}/run.sh": (b"#!/bin/sh\n", 0o755),
 }
-"""With these came the symlink ``now`` to ``2026``, and ``gone.txt``, which was deleted then."""
+"""The sample also has the symlink ``now`` to ``2026``, and the deleted file ``gone.txt``."""
 
 
 def test_both_readers_open_it(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Today's client continues a private folder that a release synced (folder ledger 2)."""
+"""The current client keeps syncing a private folder from a release (folder ledger 2)."""
 
 import io
 import sqlite3

@@ -1,4 +1,4 @@
-"""What a released version stored opens whole, for ever; and nothing has to be done."""
+"""Data stored by any release opens completely, without manual upgrade steps."""
 
 import re
 from pathlib import Path
@@ -67,7 +67,8 @@ def test_exports_make_the_same_files(sample: Sample, tmp_path: Path) -> None:
         with NodeProcess(data) as node, node.client() as client:
             for path in (FILES, "/sync/conflicts"):
                 found = differences(sample.answers[path], client.get(path).json())
-                # No export has the key of the cluster, which seals ETags, nor who is who.
+                # Exports contain neither the cluster key, which authenticates ETags, nor user and
+                # node identities.
                 others = re.compile(r"\.(etag|node_name|author\.\w+): ")
                 assert [text for text in found if not others.search(text)] == []
             present = [path for path in sample.facts["contents"] if "snapshot=" not in path]
@@ -90,7 +91,7 @@ def test_a_folder_in_step_stays_so(sample: Sample, node: NodeProcess, *, is_move
         "both.txt": 1,
         "kept.txt": 0,
     }
-    # What was agreed on is known: this is a deletion, and that an edit of one of two versions.
+    # The synced state is known: one change is a deletion, and the other resolves a conflict.
     (notes / "run.sh").unlink()
     next(notes.glob("both (conflict *")).unlink()
     run(sample, "sync", str(notes), f"{node.url}/notes", code=30)

@@ -1,4 +1,4 @@
-"""Today's node continues the search index of a release, and finds what that found."""
+"""The current code reuses a release's search index and returns the same results."""
 
 import sqlite3
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""Today's node continues the shared store of a release, restored from a dump and its bucket."""
+"""The current code opens a release's shared store, restored from a dump and its bucket."""
 
 import random
 import shutil

@@ -1,4 +1,4 @@
-"""What the bench computes of what it measures."""
+"""The statistics and reports that the benchmark script derives from its measurements."""
 
 import json
 import math

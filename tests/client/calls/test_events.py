@@ -1,4 +1,4 @@
-"""Events: what is told, and that a break loses nothing."""
+"""The event stream: which events are delivered, and that a reconnect loses none."""
 
 from contextlib import closing
 from itertools import islice

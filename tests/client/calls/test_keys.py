@@ -1,4 +1,4 @@
-"""Programs make keys and links that last minutes, and hear of rules that open nothing."""
+"""Short-lived keys and public links, and warnings about rules that grant no access."""
 
 import httpx
 import pytest

@@ -1,4 +1,4 @@
-"""Queries by the library, once and for ever."""
+"""One-time queries and continuous watches through the library."""
 
 from itertools import islice
 
@@ -13,7 +13,7 @@ from tests.client.conftest import remove, store
 
 @pytest.fixture
 def full(http: httpx.Client, folder: str) -> str:
-    """A folder with something in it."""
+    """A folder with sample files."""
     for at, name in enumerate(("b.txt", "a.jpg", "sub/c.txt", "sub/deep/d.txt")):
         fields = {"X-AeorSync-Mtime": f"{(at + 1) * 1000}"}
         store(http, f"{folder}/{name}", b"x" * (at + 1), **fields)

@@ -1,4 +1,4 @@
-"""Looking at paths and reading files, also where the way breaks."""
+"""Reading metadata and file contents, including over failing connections."""
 
 import asyncio
 import os
@@ -87,7 +87,7 @@ def test_a_version_is_read_only_if_it_is_the_one_that_was_meant(
 
 
 class Breaking:
-    """A server whose connections break after so many bytes."""
+    """A fake server whose connections fail after a given number of bytes."""
 
     def __init__(self, body: bytes, after: int, *, etag: str = '"e"', sent: bytes = b"") -> None:
         self.body, self.after, self.etag = body, after, etag

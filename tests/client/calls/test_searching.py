@@ -1,4 +1,4 @@
-"""Files are found by what is in them."""
+"""Full-text search through the library."""
 
 import httpx
 import pytest

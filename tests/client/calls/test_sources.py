@@ -1,4 +1,4 @@
-"""Whatever a program has can be put."""
+"""The source types that `put` accepts."""
 
 import asyncio
 import io
@@ -17,7 +17,7 @@ from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 
 LONG = [os.urandom(400_000) for _ in range(3)]
-"""More than goes in one request."""
+"""Content that is too large for a single request."""
 
 
 async def slowly(pieces: list[bytes]) -> AsyncIterator[bytes]:
@@ -85,7 +85,7 @@ async def test_waiting_for_a_slow_or_silent_source_can_be_cancelled(node: NodePr
 
 
 class Waiting(io.RawIOBase):
-    """An open file that has one byte, and says later whether there are more."""
+    """A non-blocking file that returns one byte and then has no data available."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""What a folder client builds on: diffs, chunks, commits."""
+"""The calls that folder sync is built on: diffs, chunks and commits."""
 
 import os
 from collections.abc import AsyncIterator
@@ -46,7 +46,7 @@ def test_chunks_come_once_each_and_what_is_not_there_is_left_out(
 
 @pytest.fixture
 def sent(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
-    """The requests of all clients."""
+    """The recorded requests of all clients."""
     requests: list[Request] = []
     whole = Connection.exchange
 
@@ -91,7 +91,7 @@ def test_a_file_of_many_chunks_goes_and_comes_by_raw_ids_where_the_server_knows_
 def test_chunks_are_not_put_together_where_there_are_many(
     node: NodeProcess, sent: list[Request], count: int
 ) -> None:
-    """Each byte of a large body is where it was read; its length is told before."""
+    """A large body references the original buffers and declares its length in advance."""
     data = memoryview(os.urandom(count * MAX_CHUNK))
     views = [data[at : at + MAX_CHUNK] for at in range(0, len(data), MAX_CHUNK)]
     chunks = [Chunk(chunk_id(view), Codec.RAW, len(view), view) for view in views]

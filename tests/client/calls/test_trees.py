@@ -1,4 +1,4 @@
-"""Folders, the past and the possible."""
+"""Folder operations, snapshots, version history and forks."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ from tests.support.nodes import NodeProcess
 
 @pytest.fixture
 def full(client: Client, http: httpx.Client, folder: str) -> str:
-    """A folder with something in it."""
+    """A folder with sample files."""
     store(http, f"{folder}/b.txt", b"bb")
     store(http, f"{folder}/a.txt", b"a")
     store(http, f"{folder}/sub/deep/c.txt", b"ccc")

@@ -1,4 +1,4 @@
-"""A private folder that no other test uses, and what the operator of its node can do to it."""
+"""A private folder for each test, and helpers that tamper with it as a node operator could."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def plant(client, diary, path, ids):
 
 
 def contents(diary):
-    """All in a folder by relative paths: bytes, the target of a link, None for a folder."""
+    """Map each relative path to its content, its symlink target, or None for a folder."""
     return {
         one.path[len(diary.root) + 1 :]: diary.read(one.path) if one.kind == "file" else one.target
         for one in diary.walk()

@@ -1,4 +1,4 @@
-"""A private folder has the calls of the client, and hands out nothing that it has not checked."""
+"""A private folder supports the client's calls and returns only verified data."""
 
 import io
 import pickle
@@ -32,13 +32,13 @@ from tests.support.nodes import wait_until
 from tests.support.relay import Relay
 
 LONG = Random(1).randbytes(4_500_000)
-"""More than is read at once."""
+"""Content that is larger than one read batch."""
 
 
 def moment():
-    """A moment that lies behind all that was done so far, and before all that follows.
+    """Return a timestamp after all earlier changes and before all later ones.
 
-    What follows is over a second later, since nodes keep nothing that is replaced sooner.
+    This function waits over a second, because nodes do not keep versions that are replaced sooner.
     """
     now = time.time_ns() // 10**6 + 1
     wait_until(lambda: time.time_ns() // 10**6 > now + 1100)
@@ -280,7 +280,7 @@ def test_a_folder_becomes_what_it_was(client, diary, folder, way):
     moment()
     assert diary.restore(**then) == Restored(changed=0, path=folder)
     diary.restore(at=done.before)
-    # Nodes keep no past of folders: one that was made anew stays.
+    # Nodes keep no history of folders, so a recreated folder remains.
     assert {"moved": None} | contents(diary) == {"moved": None} | after
 
 
@@ -331,7 +331,8 @@ def test_of_a_file_and_a_folder_of_one_name_both_are_kept(client, diary, folder)
     diary.put(path, b"file")
     sealed = client.read(hidden(diary, path))
     diary.delete(path)
-    # A fork stands in for a second node; nodes promote none into a folder that has its keys.
+    # A fork simulates a second node. Nodes refuse to promote a fork into a folder that has its
+    # keys.
     fork = client.fork(folder[1:]).name
     client.put(hidden(diary, path), sealed, fork=fork)
     diary.put(f"{path}/in", b"in")

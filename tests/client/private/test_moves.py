@@ -1,4 +1,4 @@
-"""Going back in time in a private folder follows renames."""
+"""Point-in-time reads and restores in a private folder follow renames."""
 
 import pytest
 

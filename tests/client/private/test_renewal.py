@@ -1,4 +1,4 @@
-"""A folder gets a new key, and loses nothing by a crash or by a write that comes meanwhile."""
+"""Renewing a private folder's key loses no data after a crash or a concurrent write."""
 
 import asyncio
 from itertools import count
@@ -17,7 +17,7 @@ WRITES = ("commit", "move", "delete")
 
 
 class CrashError(Exception):
-    """The process ends here."""
+    """A simulated crash of the process."""
 
 
 def renew(node, root, before=None):
@@ -110,7 +110,7 @@ def test_concurrent_writes_are_copied_during_renewal(node, client, diary, folder
             if number == 0:
                 await old.put(f"{folder}/edited", b"new")
                 await old.delete(f"{folder}/deleted")
-            elif number == 1:  # these have made sure of the key before the old store went
+            elif number == 1:  # these writes checked the key before the old store was moved
                 with monkeypatch.context() as patch:
                     patch.setattr(DeletionRecords, "read", unchecked)
                     await old.put(f"{folder}/late", b"later", base="")
@@ -164,6 +164,6 @@ def test_a_replayed_deleted_file_is_not_copied_during_renewal(node, client, fold
     if move == 0:
         with pytest.raises(ForgedError, match="/a is forged"):
             renew(node, folder, put_back)
-    else:  # as if it were a write that comes late
+    else:  # the replay looks like a late write
         renew(node, folder, put_back)
         assert contents(client.private(folder, passphrase="barley")) == {}
