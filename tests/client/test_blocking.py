@@ -55,7 +55,7 @@ def test_client_is_imported_lazily_and_need_not_be_closed(
         _ = aeorsync.Nobody
 
 
-def test_a_forked_process_goes_on_with_the_client(client: Client, folder: str) -> None:
+def test_forked_process_can_keep_using_the_client(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"before")
     with client.open(f"{folder}/a") as file:
         child = os.fork()
@@ -141,7 +141,7 @@ def test_a_path_with_dot_components_is_not_normalized_to_another_path(
     assert client.read(f"{folder}/a/b", snapshot="kept") == b"b"
 
 
-def test_parts_of_a_document_are_changed(client: Client, folder: str) -> None:
+def test_patch_changes_parts_of_a_json_document(client: Client, folder: str) -> None:
     path = f"{folder}/settings.json"
     first = client.patch(path, {"theme": "light", "old": 1.50})
     client.patch(path, {"theme": "dark", "old": None}, if_match=first.etag)
@@ -150,7 +150,7 @@ def test_parts_of_a_document_are_changed(client: Client, folder: str) -> None:
         client.patch(path, {"theme": "light"}, if_match=first.etag)
 
 
-def test_a_pool_of_processes_may_be_given_the_client(client: Client, folder: str) -> None:
+def test_client_can_be_passed_to_a_process_pool(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"a")
     for method in ("fork", "spawn"):
         with get_context(method).Pool(1) as pool:
