@@ -123,7 +123,7 @@ def test_retry_after_is_respected() -> None:
     assert len(server.requests) == 2
 
 
-def test_a_login_page_is_no_file_and_no_folder() -> None:
+def test_html_login_page_is_not_mistaken_for_a_file_or_folder() -> None:
     calls: list[Callable[[AsyncClient], Awaitable[object]]] = [
         lambda client: client.exists("/a"),
         lambda client: client.read("/a"),
@@ -147,7 +147,7 @@ def test_retries_stop_at_the_retry_timeout() -> None:
             run(client_to(server, patience_s=0).call("GET", "/x"))
 
 
-def test_refusals_of_one_status_are_told_apart_by_their_codes_and_name_a_path() -> None:
+def test_errors_with_the_same_status_are_distinguished_by_code_and_carry_a_path() -> None:
     body = b'{"error":"no","code":"%s","path":"/a"}'
     for code, error in [(b"BUSY", BusyError), (b"ALREADY_EXISTS", ConflictError)]:
         with pytest.raises(error) as caught:
@@ -160,7 +160,7 @@ def test_retry_after_zero_still_backs_off() -> None:
     assert all(pauses.next(RateLimitedError("busy", 0)) > 0 for _ in range(9))
 
 
-def test_pauses_grow_and_vary() -> None:
+def test_backoff_delays_grow_and_have_jitter() -> None:
     pauses = Backoff()
     seconds = [pauses.next() for _ in range(20)]
     assert seconds[0] < 0.01
