@@ -35,7 +35,7 @@ LONG = 9_000_000
 
 
 @pytest.mark.parametrize("size", [0, 1, 1 << 20, (1 << 20) + 1, LONG])
-def test_bytes_come_back_as_they_were(client: Client, folder: str, size: int) -> None:
+def test_content_round_trips_unchanged(client: Client, folder: str, size: int) -> None:
     body = os.urandom(size)
     written = client.put(f"{folder}/a", body)
     assert (written.path, written.size, written.conflict) == (f"{folder}/a", size, False)
@@ -46,7 +46,7 @@ def test_bytes_come_back_as_they_were(client: Client, folder: str, size: int) ->
 
 
 @pytest.mark.parametrize("size", [0, 10, 100])
-def test_the_beginning_of_a_short_file_is_all_of_it(
+def test_range_beyond_the_end_of_a_short_file_returns_the_whole_file(
     client: Client, folder: str, size: int
 ) -> None:
     client.put(f"{folder}/a", b"a" * size)
@@ -71,7 +71,7 @@ def test_a_file_keeps_its_mtime_and_executable_bit(
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a", "b"]
 
 
-def test_what_comes_out_of_a_pipe_is_stored(client: Client, folder: str, tmp_path: Path) -> None:
+def test_named_pipe_can_be_uploaded(client: Client, folder: str, tmp_path: Path) -> None:
     body, pipe = os.urandom(LONG), tmp_path / "pipe"
     os.mkfifo(pipe)
     writer = threading.Thread(target=pipe.write_bytes, args=(body,))
@@ -116,7 +116,7 @@ def test_both_versions_of_a_conflict_are_kept(client: Client, folder: str) -> No
         client.stat(f"{folder}/b")
 
 
-def test_only_what_the_server_lacks_is_sent(
+def test_only_chunks_missing_on_the_server_are_uploaded(
     client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     body = os.urandom(LONG)
@@ -256,7 +256,7 @@ def test_an_existing_local_file_is_replaced_only_with_overwrite(
     assert not (tmp_path / "elsewhere").exists()
 
 
-async def test_a_download_that_is_cancelled_at_once_keeps_the_earlier_part_and_no_lock(
+async def test_immediately_cancelled_download_keeps_the_partial_file_and_no_lock(
     node: NodeProcess, folder: str, tmp_path: Path
 ) -> None:
     def cancelling(*how: int) -> None:
