@@ -24,7 +24,7 @@ class Source:
             self.is_closed = True
 
 
-def test_a_cancelled_wait_loses_nothing_and_ends_nothing() -> None:
+def test_cancelled_wait_loses_no_items_and_keeps_the_iterator_open() -> None:
     async def main() -> list[int]:
         source = Source()
         flow = Flow(source.batches())
@@ -65,7 +65,7 @@ def test_an_abandoned_iterator_is_closed() -> None:
     run(main())
 
 
-def test_a_failure_is_raised_once_where_it_belongs() -> None:
+def test_error_is_raised_once_after_the_preceding_items() -> None:
     async def batches() -> AsyncGenerator[list[int], None]:
         yield [1]
         raise ZeroDivisionError
