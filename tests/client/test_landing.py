@@ -76,7 +76,7 @@ def test_a_temporary_file_of_another_user_is_not_written_to(
     assert not to.exists()
 
 
-def test_two_do_not_fetch_into_one_place_on_a_disk_that_names_another_owner(
+def test_concurrent_downloads_are_locked_out_on_a_disk_that_reports_another_owner(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise the first download would rename the second one's partial file into place."""
@@ -85,7 +85,7 @@ def test_two_do_not_fetch_into_one_place_on_a_disk_that_names_another_owner(
         fetch(tmp_path / "a", entry())
 
 
-def test_a_file_lands_on_a_disk_without_modes(
+def test_download_works_on_a_file_system_without_permission_bits(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "fchmod", Mock(side_effect=PermissionError))
@@ -93,7 +93,7 @@ def test_a_file_lands_on_a_disk_without_modes(
     assert (tmp_path / "a").read_bytes() == BODY
 
 
-def test_a_link_at_the_goal_is_replaced_and_not_followed(tmp_path: Path, sentinel: Path) -> None:
+def test_symlink_at_the_destination_is_replaced_and_not_followed(tmp_path: Path, sentinel: Path) -> None:
     """Class A: rsync CVE-2024-12747."""
     to = tmp_path / "a"
     to.symlink_to(sentinel)
@@ -167,7 +167,7 @@ def test_no_name_from_the_server_escapes_the_destination_folder(
     assert [one.name for one in sentinel.parent.iterdir()] == ["secret"]
 
 
-def test_nothing_lands_behind_a_link(tmp_path: Path, sentinel: Path) -> None:
+def test_nothing_is_written_through_a_symlink(tmp_path: Path, sentinel: Path) -> None:
     """Class A: git CVE-2024-32002: an existing symlink, and one sent along with its contents."""
     (tmp_path / "in").mkdir()
     (tmp_path / "in/here").symlink_to(sentinel.parent)
@@ -183,7 +183,7 @@ def test_nothing_lands_behind_a_link(tmp_path: Path, sentinel: Path) -> None:
     assert [one.name for one in sentinel.parent.iterdir()] == ["secret"]
 
 
-def test_nothing_lands_behind_a_link_that_is_swapped_in(tmp_path: Path, sentinel: Path) -> None:
+def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(tmp_path: Path, sentinel: Path) -> None:
     """Class A: rsync CVE-2026-53795: a parent directory changes between check and use."""
     root, away = tmp_path / "in", tmp_path / "away"
     (root / "d").mkdir(parents=True)
