@@ -11,7 +11,7 @@ from aeorsync.client.model import Entry
 from tests.client.conftest import write
 
 
-def test_a_restore_by_a_program_leaves_every_file_as_private_as_it_was(
+def test_list_walk_query_and_watch_report_file_modes(
     client: Client, folder: str, tmp_path: Path
 ) -> None:
     for name, mode in {"plain": 0o644, "run": 0o755, "secret": 0o600, "tool": 0o700}.items():
@@ -32,7 +32,7 @@ def test_a_restore_by_a_program_leaves_every_file_as_private_as_it_was(
     assert seen == modes
 
 
-def test_events_tell_modes_too(client: Client, folder: str, http: httpx.Client) -> None:
+def test_events_include_file_modes(client: Client, folder: str, http: httpx.Client) -> None:
     http.put(f"/files{folder}/a", content=b"x", headers={"X-AeorSync-Mode": "640"})
     with closing(client.events(["entries_created"], folder, last=1)) as events:
         [entry] = next(events).payload["entries"]
