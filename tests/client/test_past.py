@@ -31,7 +31,7 @@ def told(found: list[Version]) -> list[tuple[str, int, str | None, int, str | No
     return [(one.id, one.written_at, one.end, one.ended_at, one.snapshot) for one in found]
 
 
-def test_a_version_of_both_lists_is_there_once_with_its_snapshot() -> None:
+def test_version_in_both_lists_appears_once_with_its_snapshot() -> None:
     rows = [row("HEAD", "modified", "c", 30), row("monday", "added", "a", 10)]
     past = [kept("b", "replaced", 20, 30), kept("a", "replaced", 10, 20)]
     assert told(merge_versions(rows, past)) == [
@@ -41,19 +41,19 @@ def test_a_version_of_both_lists_is_there_once_with_its_snapshot() -> None:
     ]
 
 
-def test_the_present_version_may_have_been_seen_by_a_snapshot_first() -> None:
+def test_current_version_can_also_belong_to_a_snapshot() -> None:
     assert told(merge_versions([row("monday", "added", "a", 10)], [])) == [
         ("a", 10, None, 0, "monday")
     ]
 
 
-def test_what_was_deleted_is_there_once_though_its_deletion_has_another_id() -> None:
+def test_deleted_version_appears_once_although_its_deletion_has_another_id() -> None:
     rows = [row("HEAD", "deleted"), row("monday", "added", "a", 10)]
     past = [kept("d", "deleted", 9, 40, of="a")]
     assert told(merge_versions(rows, past)) == [("d", 10, "deleted", 40, "monday")]
 
 
-def test_what_came_back_after_a_deletion_is_another_version_than_what_was_deleted() -> None:
+def test_file_restored_after_a_deletion_is_a_separate_version() -> None:
     rows = [row("HEAD", "modified", "c", 60), row("friday", "added", "a", 50)]
     past = [kept("d", "deleted", 9, 40, of="a")]
     assert told(merge_versions(rows, past)) == [
@@ -63,7 +63,7 @@ def test_what_came_back_after_a_deletion_is_another_version_than_what_was_delete
     ]
 
 
-def test_a_server_that_keeps_only_snapshots_and_what_was_given_up_has_a_list_too() -> None:
+def test_history_works_with_a_server_that_keeps_only_snapshots_and_discarded_versions() -> None:
     rows = [row("HEAD", "deleted"), row("monday", "added", "a", 10)]
     past = [Kept(version="b", mtime=15, given_up_at=20)]
     assert told(merge_versions(rows, past)) == [
