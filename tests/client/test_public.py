@@ -186,12 +186,12 @@ RELEASED = {
 
 
 @pytest.mark.parametrize("module", RELEASED)
-def test_what_released_programs_import_is_there(module: str) -> None:
+def test_released_names_are_still_importable(module: str) -> None:
     there = import_module(module)
     assert [name for name in RELEASED[module].split() if not hasattr(there, name)] == []
 
 
-def test_a_moved_name_is_the_same_thing_and_others_are_still_missing() -> None:
+def test_moved_name_is_the_same_object_and_unknown_modules_still_fail() -> None:
     program = "from aeorsync.wire import protocol, sync; assert protocol.Held is sync.Held"
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
     with pytest.raises(ModuleNotFoundError, match=r"aeorsync\.wire\.nothing"):
@@ -208,7 +208,7 @@ def _types(hint: object) -> set[type]:
     return found
 
 
-def test_all_that_calls_take_and_give_is_imported_from_one_place() -> None:
+def test_all_parameter_and_return_types_are_exported_from_aeorsync() -> None:
     plumbing = {"beside", "patiently_open", "rest"}
     calls = [call for name, call in inspect.getmembers(AsyncClient, callable) if name[0] != "_"]
     used = {
