@@ -29,7 +29,7 @@ def test_files_are_read_piece_by_piece(client: Client, folder: str) -> None:
         client.open(f"{folder}/nothing")
 
 
-def test_texts_are_read_as_from_a_disk(client: Client, folder: str) -> None:
+def test_reader_supports_text_wrappers_and_line_iteration(client: Client, folder: str) -> None:
     client.put(f"{folder}/a.csv", "name,size\nä,1\nb,2\n".encode())
     with client.open(f"{folder}/a.csv") as file:
         assert isinstance(file, io.RawIOBase)
@@ -42,7 +42,7 @@ def test_texts_are_read_as_from_a_disk(client: Client, folder: str) -> None:
         file.read()
 
 
-def test_archives_are_read_where_they_are(client: Client, folder: str) -> None:
+def test_zip_and_tar_archives_can_be_read_remotely(client: Client, folder: str) -> None:
     parts = {f"{n}.bin": os.urandom(400_000) for n in range(4)}
     zipped, tarred = io.BytesIO(), io.BytesIO()
     with zipfile.ZipFile(zipped, "w") as archive, tarfile.open(fileobj=tarred, mode="w") as tar:
@@ -98,7 +98,7 @@ def test_seeking_never_reads_from_another_version(client: Client, folder: str) -
                 file.read(10)
 
 
-def test_a_read_that_fails_takes_no_bytes(
+def test_failed_read_consumes_no_bytes(
     client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     body = os.urandom(3_000_000)
