@@ -19,7 +19,7 @@ def paths(events: list[Event]) -> list[str]:
     return [entry["path"] for entry in told if entry["entry_type"] == "file"]
 
 
-def test_events_of_a_folder_are_told_from_the_moment_of_connecting(
+def test_folder_events_are_delivered_from_the_time_of_connecting(
     client: Client, folder: str
 ) -> None:
     with closing(client.events(["entries_created", "connected"], prefix=folder)) as events:
@@ -33,7 +33,7 @@ def test_events_of_a_folder_are_told_from_the_moment_of_connecting(
             assert event.timestamp
 
 
-def test_the_last_events_can_come_first(client: Client, folder: str) -> None:
+def test_recent_events_can_be_replayed_first(client: Client, folder: str) -> None:
     for name in ("a", "b", "c"):
         client.put(f"{folder}/{name}", b"x")
     with closing(client.events("entries_created", folder, last=2)) as events:
@@ -67,7 +67,7 @@ def test_missed_events_are_delivered_after_reconnecting(tmp_path: Path) -> None:
         events.close()
 
 
-def test_a_server_that_never_answered_is_not_waited_for() -> None:
+def test_event_stream_fails_if_the_server_has_never_responded() -> None:
     async def main() -> None:
         async with AsyncClient(NOBODY) as client:
             with pytest.raises(UnavailableError):
