@@ -6,7 +6,7 @@ import pytest
 from aeorsync import BadRequestError, Client
 
 
-def test_a_link_for_a_quarter_of_an_hour_saves_the_file_under_its_name(
+def test_fifteen_minute_link_downloads_the_file_under_its_name_until_revoked(
     client: Client, folder: str
 ) -> None:
     client.put(f"{folder}/Rechnung für Ada.pdf", b"42")
@@ -38,7 +38,7 @@ def test_a_rule_that_matches_only_a_folder_gets_a_warning_with_a_suggestion(
     assert client.make_key(rules=[{"/": "-------y"}]).warnings == []
 
 
-def test_facts_in_the_type_of_a_file_stay_with_that_version(client: Client, folder: str) -> None:
+def test_content_type_parameters_survive_move_copy_and_undelete(client: Client, folder: str) -> None:
     kind = 'image/jpeg; owner=ada; album="Summer 26"'
     for data in (b"small", bytes(range(256)) * 5000):
         client.put(f"{folder}/a", data, content_type=kind)
