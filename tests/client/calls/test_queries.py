@@ -21,7 +21,7 @@ def full(http: httpx.Client, folder: str) -> str:
 
 
 @pytest.mark.parametrize("rows", [2, 2000])
-def test_files_are_found_whatever_the_size_of_pages(
+def test_query_results_do_not_depend_on_the_page_size(
     client: Client, full: str, monkeypatch: pytest.MonkeyPatch, rows: int
 ) -> None:
     monkeypatch.setattr(queries, "MAX_ROWS", rows)
