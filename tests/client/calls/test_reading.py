@@ -77,7 +77,7 @@ def test_a_file_and_any_part_of_it_can_be_read(
         read("")
 
 
-def test_a_version_is_read_only_if_it_is_the_one_that_was_meant(
+def test_read_with_a_stale_if_match_is_rejected(
     client: Client, folder: str
 ) -> None:
     old = client.put(f"{folder}/a", b"old").etag
@@ -131,7 +131,7 @@ def _no_rest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(AsyncClient, "rest", rest)
 
 
-def test_a_download_goes_on_where_it_broke_and_only_with_the_same_version() -> None:
+def test_interrupted_download_resumes_with_range_and_if_match() -> None:
     body = bytes(range(256)) * 10
     server = Breaking(body, after=700)
     assert run(all_of(broken_client(server))) == body
@@ -143,7 +143,7 @@ def test_a_download_goes_on_where_it_broke_and_only_with_the_same_version() -> N
     ]
 
 
-def test_a_file_that_changed_while_it_was_read_is_not_put_together_from_two() -> None:
+def test_resumed_download_fails_if_the_file_has_changed() -> None:
     class Changing(Breaking):
         async def __call__(self, request: httpx.Request) -> httpx.Response:
             if self.asked:
@@ -175,7 +175,7 @@ async def test_a_range_is_correct_if_a_proxy_sends_the_whole_file() -> None:
         assert await all_of(AsyncClient(f"http://127.0.0.1:{port}"), start=2, stop=5) == b"cde"
 
 
-async def test_a_read_that_is_cancelled_takes_no_bytes() -> None:
+async def test_cancelled_read_consumes_no_bytes() -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if b"Range" in await reader.readuntil(b"\r\n\r\n"):
             writer.write(b"HTTP/1.1 206 Part\r\nContent-Length: 3\r\n\r\ndef")
