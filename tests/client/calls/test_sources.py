@@ -49,7 +49,7 @@ def test_a_file_on_the_server_is_a_source_too(client: Client, folder: str) -> No
     assert client.read(f"{folder}/b") == b"".join(LONG)
 
 
-def test_an_asynchronous_program_puts_what_it_awaits(node: NodeProcess, tmp_path: Path) -> None:
+def test_async_client_uploads_from_async_sources(node: NodeProcess, tmp_path: Path) -> None:
     (tmp_path / "a").write_bytes(b"".join(LONG))
 
     async def main() -> None:
@@ -117,7 +117,7 @@ def test_a_source_that_is_not_bytes_is_rejected_with_its_type(
     assert not client.exists("/wrong")
 
 
-def test_a_text_is_the_name_of_a_file(client: Client) -> None:
+def test_string_source_is_treated_as_a_file_name(client: Client) -> None:
     with pytest.raises(FileNotFoundError) as caught:
         client.put("/wrong", "text")
     assert "text.encode()" in caught.value.__notes__[0]
