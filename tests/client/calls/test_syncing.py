@@ -21,7 +21,7 @@ from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 
 
-def test_a_diff_tells_everything_and_then_what_changed(client: Client, folder: str) -> None:
+def test_first_diff_is_full_and_later_diffs_are_incremental(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"x")
     page = client.diff(None, [f"{folder}/**"])
     assert page.full
@@ -34,7 +34,7 @@ def test_a_diff_tells_everything_and_then_what_changed(client: Client, folder: s
     assert [file.path for file in page.changes.files_deleted] == [f"{folder}/a"]
 
 
-def test_chunks_come_once_each_and_what_is_not_there_is_left_out(
+def test_chunks_are_deduplicated_and_missing_chunks_are_omitted(
     client: Client, folder: str
 ) -> None:
     body = os.urandom(60_000)
@@ -59,7 +59,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
 
 
 @pytest.mark.parametrize("packs", [True, False])
-def test_a_file_of_many_chunks_goes_and_comes_by_raw_ids_where_the_server_knows_them(
+def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
     node: NodeProcess, folder: str, sent: list[Request], *, packs: bool
 ) -> None:
     bodies = [os.urandom(1_100) for _ in range(PACKED_FROM)]
@@ -88,7 +88,7 @@ def test_a_file_of_many_chunks_goes_and_comes_by_raw_ids_where_the_server_knows_
 
 
 @pytest.mark.parametrize("count", [1, 8, 40])
-def test_chunks_are_not_put_together_where_there_are_many(
+def test_large_chunk_uploads_are_streamed_without_copying(
     node: NodeProcess, sent: list[Request], count: int
 ) -> None:
     """A large body references the original buffers and declares its length in advance."""
@@ -116,13 +116,13 @@ def test_chunks_are_not_put_together_where_there_are_many(
     run(main())
 
 
-def test_a_broken_cursor_is_refused_in_the_servers_words(client: Client) -> None:
+def test_invalid_cursor_is_rejected_with_the_server_message(client: Client) -> None:
     with pytest.raises(BadRequestError) as caught:
         client.diff("no hex")
     assert caught.value.told
 
 
-def test_a_commit_whose_answer_is_lost_is_asked_about_and_not_made_twice(
+def test_commit_with_a_lost_response_is_looked_up_and_not_repeated(
     node: NodeProcess, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[str] = []
