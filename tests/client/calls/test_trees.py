@@ -46,7 +46,7 @@ def test_a_folder_is_listed_page_by_page(
             list(client.list(no_folder))
 
 
-def test_what_stays_is_listed_once_whatever_others_do_meanwhile(
+def test_unchanged_entries_are_listed_once_despite_concurrent_deletions(
     client: Client, http: httpx.Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(trees, "MAX_ROWS", 3)
@@ -85,7 +85,7 @@ def test_an_older_server_is_paged_by_offset(
     assert [told(after) for after in places] == as_now
 
 
-def test_a_listing_can_be_left_and_tells_others_its_entries_one_by_one(
+def test_listing_can_be_closed_early(
     node: NodeProcess, client: Client, full: str
 ) -> None:
     async def look() -> list[str]:
@@ -110,7 +110,7 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(
     assert found == ["/empty", "/sub/deep"]
 
 
-def test_a_walk_passes_over_folders_that_are_deleted_meanwhile(client: Client, full: str) -> None:
+def test_walk_skips_folders_that_are_deleted_concurrently(client: Client, full: str) -> None:
     told = []
     for entry in client.walk(full):
         if entry.name == "empty":
@@ -122,12 +122,12 @@ def test_a_walk_passes_over_folders_that_are_deleted_meanwhile(client: Client, f
         list(client.walk(f"{full}/sub"))
 
 
-def test_a_walk_tells_each_folder_before_what_is_in_it(client: Client, full: str) -> None:
+def test_walk_yields_each_folder_before_its_contents(client: Client, full: str) -> None:
     told = [entry.path.removeprefix(full) for entry in client.walk(full)]
     assert told == ["/empty", "/sub", "/a.txt", "/b.txt", "/link", "/sub/deep", "/sub/deep/c.txt"]
 
 
-def test_paths_are_moved_copied_deleted_and_brought_back(client: Client, full: str) -> None:
+def test_paths_are_moved_copied_deleted_and_undeleted(client: Client, full: str) -> None:
     client.move(f"{full}/a.txt", f"{full}/moved.txt")
     with pytest.raises(ConflictError):
         client.move(f"{full}/moved.txt", f"{full}/b.txt")
@@ -144,7 +144,7 @@ def test_paths_are_moved_copied_deleted_and_brought_back(client: Client, full: s
     assert not client.mkdir(f"{full}/sub")
 
 
-def test_a_deletion_of_what_was_not_seen_is_refused_or_a_conflict(
+def test_deletion_based_on_an_old_version_is_refused_or_becomes_a_conflict(
     client: Client, folder: str
 ) -> None:
     path = f"{folder}/a"
@@ -158,7 +158,7 @@ def test_a_deletion_of_what_was_not_seen_is_refused_or_a_conflict(
     client.resolve(path, "winner")
 
 
-def test_links_are_edited_from_a_base(client: Client, folder: str) -> None:
+def test_symlink_edit_from_an_old_base_becomes_a_conflict(client: Client, folder: str) -> None:
     etag = client.link(f"{folder}/l", "a").etag
     client.link(f"{folder}/l", "b")
     client.link(f"{folder}/l", "c", base=etag)
@@ -166,7 +166,7 @@ def test_links_are_edited_from_a_base(client: Client, folder: str) -> None:
     assert client.stat(f"{folder}/l").conflict
 
 
-def test_the_past_is_kept_looked_at_and_brought_back(client: Client, folder: str) -> None:
+def test_snapshots_and_versions_are_created_read_and_restored(client: Client, folder: str) -> None:
     path = f"{folder}/a"
     client.put(path, b"one")
     kept = client.snapshot(f"s-{folder[6:30]}", {"why": "test"})
@@ -190,7 +190,7 @@ def test_the_past_is_kept_looked_at_and_brought_back(client: Client, folder: str
     assert kept.id not in [one.id for one in client.snapshots()]
 
 
-def test_changes_are_tried_in_a_fork(client: Client, folder: str) -> None:
+def test_fork_isolates_changes_until_it_is_promoted(client: Client, folder: str) -> None:
     path = f"{folder}/a"
     client.put(path, b"one")
     name = f"f-{folder[6:30]}"
@@ -217,7 +217,7 @@ def test_the_server_reports_its_health_and_status(client: Client) -> None:
     assert client.placement("/nowhere")["is_here"] is None
 
 
-def test_a_key_that_is_limited_sees_and_does_no_more_than_it_may(
+def test_limited_key_can_access_only_permitted_paths(
     client: Client, node: NodeProcess, folder: str
 ) -> None:
     client.put(f"{folder}/mine/a", b"a")
