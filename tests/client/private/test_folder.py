@@ -61,7 +61,7 @@ def test_only_its_passphrases_open_a_folder(client, folder):
         client.make_private(folder, passphrase="again")
 
 
-def test_every_kind_of_source_comes_back(diary, folder, tmp_path):
+def test_every_source_type_round_trips(diary, folder, tmp_path):
     (tmp_path / "run").write_bytes(LONG)
     (tmp_path / "run").chmod(0o750)
     halves = LONG[:2_000_000], LONG[2_000_000:]
@@ -74,7 +74,7 @@ def test_every_kind_of_source_comes_back(diary, folder, tmp_path):
     assert (tmp_path / "got").read_bytes() == LONG
 
 
-def test_an_asynchronous_program_opens_one_too(node, folder):
+def test_async_client_can_open_a_private_folder(node, folder):
     async def pieces():
         yield b"one "
         yield b"two"
@@ -91,7 +91,7 @@ def test_an_asynchronous_program_opens_one_too(node, folder):
 
 
 @pytest.mark.parametrize("is_past", [False, True])
-def test_a_reader_jumps_anywhere(diary, folder, is_past):
+def test_reader_can_seek_to_any_offset(diary, folder, is_past):
     diary.put(f"{folder}/a", LONG)
     version = diary.stat(f"{folder}/a").version if is_past else None
     random = Random(2)
@@ -146,7 +146,7 @@ def test_a_path_too_long_for_a_glob_works_and_one_too_long_for_a_node_is_refused
         diary.put(folder + "/d" * 100, b"")
 
 
-def test_moves_and_copies_send_no_content_and_take_several_commits(
+def test_moves_and_copies_transfer_no_content_and_span_several_commits(
     node, diary, folder, monkeypatch
 ):
     monkeypatch.setattr(writing, "MAX_CHANGES", 3)
@@ -165,7 +165,7 @@ def test_moves_and_copies_send_no_content_and_take_several_commits(
     assert contents(diary) == {top + path[1:]: what for top in "bc" for path, what in want.items()}
 
 
-def test_what_is_in_the_way_stays(diary, folder):
+def test_rejected_operations_leave_existing_entries_unchanged(diary, folder):
     first = diary.put(f"{folder}/d/a", b"a")
     diary.put(f"{folder}/d/a", b"aa")
     diary.put(f"{folder}/b", b"b")
@@ -215,7 +215,7 @@ def test_unsupported_calls_are_rejected_and_send_nothing(node, diary, folder):
 
 
 @pytest.mark.parametrize("size", [600_000, len(LONG)])
-def test_no_byte_of_mixed_or_swapped_files_is_handed_out(client, diary, folder, size):
+def test_mixed_or_swapped_chunks_are_rejected_before_any_byte_is_returned(client, diary, folder, size):
     a, b = f"{folder}/a", f"{folder}/b"
     diary.put(a, LONG[:size])
     diary.put(b, LONG[:size][::-1])
@@ -232,7 +232,7 @@ def test_no_byte_of_mixed_or_swapped_files_is_handed_out(client, diary, folder, 
     assert contents(diary).keys() == {"b"}
 
 
-def test_a_version_comes_back_with_a_seal_that_is_made_from_the_present_one(diary, folder):
+def test_previous_version_can_be_restored(diary, folder):
     path = f"{folder}/a"
     diary.put(path, LONG)
     moment()
@@ -246,7 +246,7 @@ def test_a_version_comes_back_with_a_seal_that_is_made_from_the_present_one(diar
     assert diary.restore(path, version=old.id).changed == 0
 
 
-def test_what_was_deleted_comes_back(diary, folder):
+def test_deleted_files_can_be_restored_from_the_trash(diary, folder):
     diary.put(f"{folder}/d/e/a", b"abc")
     diary.link(f"{folder}/d/l", "e/a")
     before = contents(diary)
@@ -260,7 +260,7 @@ def test_what_was_deleted_comes_back(diary, folder):
 
 
 @pytest.mark.parametrize("way", ["at", "snapshot"])
-def test_a_folder_becomes_what_it_was(client, diary, folder, way):
+def test_folder_is_restored_to_a_time_or_snapshot(client, diary, folder, way):
     for name in ("same", "edited", "deleted", "moved/a", "file", "folder/a"):
         diary.put(f"{folder}/{name}", name.encode())
     before = contents(diary)
@@ -284,7 +284,7 @@ def test_a_folder_becomes_what_it_was(client, diary, folder, way):
     assert {"moved": None} | contents(diary) == {"moved": None} | after
 
 
-def test_a_moment_before_the_folder_was_made_deletes_nothing(client, folder):
+def test_restore_to_a_time_before_the_folder_existed_deletes_nothing(client, folder):
     before = moment()
     client.make_private(folder, passphrase="sesame")
     diary = client.private(folder, passphrase="sesame")
@@ -326,7 +326,7 @@ def test_a_deleted_file_can_be_read_after_a_new_one_was_made_at_its_path(client,
         assert calls.read(path, version=calls.history(path).versions[1].id) == b"one"
 
 
-def test_of_a_file_and_a_folder_of_one_name_both_are_kept(client, diary, folder):
+def test_file_and_folder_with_the_same_name_can_both_be_kept(client, diary, folder):
     path, kdf = f"{folder}/a", diary.inner.store.kdf
     diary.put(path, b"file")
     sealed = client.read(hidden(diary, path))
@@ -344,7 +344,7 @@ def test_of_a_file_and_a_folder_of_one_name_both_are_kept(client, diary, folder)
     assert (contents(diary), diary.conflicts()) == ({"a": None, "a/in": b"in", "b": b"file"}, [])
 
 
-def test_a_folder_that_was_deleted_does_not_take_the_name_from_a_file(diary, folder):
+def test_deleted_folder_does_not_displace_a_file_with_the_same_name(diary, folder):
     path = f"{folder}/a"
     seen = diary.put(path, b"old").etag
     for act in (diary.delete, diary.mkdir, diary.delete):
