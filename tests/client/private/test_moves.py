@@ -39,7 +39,7 @@ def test_a_renamed_file_is_read_and_restored_as_it_was_under_its_old_name(diary,
     assert diary.read(f"{folder}/renamed") == b"tax/a"
 
 
-def test_a_new_directory_is_not_taken_for_a_deleted_one(diary, folder, before):
+def test_new_directory_is_not_mistaken_for_a_deleted_one(diary, folder, before):
     diary.delete(f"{folder}/tax", recursive=True)
     diary.put(f"{folder}/new/a", b"unrelated")
     done = diary.restore(f"{folder}/new", at=before, dry_run=True)
