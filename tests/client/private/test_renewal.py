@@ -68,7 +68,7 @@ def test_renewal_copies_everything_and_only_new_passphrases_unlock_it(node, clie
             act()
 
 
-def test_after_a_crash_before_any_write_doing_it_again_finishes_it(node, client, folder):
+def test_renewal_can_be_resumed_after_a_crash_before_any_write(node, client, folder):
     for limit in count():
         root, writes = f"{folder}-{limit:02}", count()
         client.make_private(root, passphrase="sesame")
@@ -122,7 +122,7 @@ def test_concurrent_writes_are_copied_during_renewal(node, client, diary, folder
     assert [one.path for one in new.conflicts()] == [f"{folder}/late"]
 
 
-def test_a_forged_file_stops_it_and_the_folder_stays_open(node, client, diary, folder):
+def test_forged_file_stops_renewal_and_the_folder_stays_usable(node, client, diary, folder):
     diary.put(f"{folder}/a", b"a")
     plant(client, diary, f"{folder}/b", [])
     with pytest.raises(ForgedError, match=f"{folder}/b"):
@@ -131,7 +131,7 @@ def test_a_forged_file_stops_it_and_the_folder_stays_open(node, client, diary, f
     assert renew(node, folder).files == 1
 
 
-def test_another_folder_in_its_place_is_not_taken_for_the_renewed_one(node, client, diary, folder):
+def test_different_folder_at_the_same_path_is_not_mistaken_for_the_renewed_one(node, client, diary, folder):
     diary.put(f"{folder}/a", b"a")
     moves = count()
 
