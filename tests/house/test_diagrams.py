@@ -7,7 +7,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 
 
-def test_the_diagram_of_links_is_the_table() -> None:
+def test_peer_connection_diagram_matches_the_state_table() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.tools.diagrams", "--check"],
         capture_output=True,
