@@ -36,7 +36,7 @@ def unnamed(words: set[str]) -> set[str]:
     ],
     ids=["problems", "states", "acts", "phases", "keys", "fields of status", "flags"],
 )
-def test_the_page_names_every_word(words: set[str]) -> None:
+def test_page_mentions_every_state_setting_and_flag(words: set[str]) -> None:
     assert words
     assert unnamed(words) == set()
 
