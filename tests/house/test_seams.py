@@ -27,7 +27,7 @@ DOORS = {
 }
 
 
-def test_chance_threads_and_time_are_taken_in_one_place_each() -> None:
+def test_randomness_threads_and_time_are_used_only_in_designated_modules() -> None:
     found = []
     for path in sorted(PACKAGE.rglob("*.py")):
         place = path.relative_to(PACKAGE).as_posix()
