@@ -22,7 +22,7 @@ FILES = {
 """The sample also has the symlink ``now`` to ``2026``, and the deleted file ``gone.txt``."""
 
 
-def test_both_readers_open_it(tmp_path: Path) -> None:
+def test_client_and_independent_reader_open_a_format_1_folder(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node, node.client() as client:
         client.post("/versions/import", content=SAMPLE.read_bytes()).raise_for_status()
         home = FolderProcess(tmp_path, "home", f"{node.url}/diary", node.key)
