@@ -24,11 +24,11 @@ from tests.support.nodes import NodeFailedError, NodeProcess, wait_until
 from tests.support.people import tree
 
 
-def test_a_node_says_what_it_said(sample: Sample) -> None:
+def test_node_returns_the_recorded_responses(sample: Sample) -> None:
     assert_same_answers(sample)
 
 
-def test_keys_and_etags_are_good_for_what_they_were(sample: Sample, node: NodeProcess) -> None:
+def test_keys_and_etags_remain_valid(sample: Sample, node: NodeProcess) -> None:
     with node.client(sample.facts["guest"]) as guest:
         assert guest.get("/files/notes/plan.txt").text == "the second plan\n"
         assert guest.get("/files/noise.bin").status_code == 404
@@ -41,7 +41,7 @@ def test_keys_and_etags_are_good_for_what_they_were(sample: Sample, node: NodePr
         assert len(shown) == len(sample.answers["/sync/conflicts"]["items"])
 
 
-def test_a_node_learns_its_signing_key_and_never_makes_another(sample: Sample) -> None:
+def test_node_refuses_to_start_with_a_missing_or_different_signing_key(sample: Sample) -> None:
     file = sample.node / "signing.key"
     key = file.read_bytes()
     file.unlink()
@@ -59,7 +59,7 @@ def test_a_node_learns_its_signing_key_and_never_makes_another(sample: Sample) -
         assert client.get("/files/notes/plan.txt").status_code == 200
 
 
-def test_exports_make_the_same_files(sample: Sample, tmp_path: Path) -> None:
+def test_importing_the_exports_reproduces_the_files(sample: Sample, tmp_path: Path) -> None:
     for names in (["all"], ["monday", "since-monday"]):
         data = tmp_path / names[0]
         for name in names:
@@ -77,7 +77,7 @@ def test_exports_make_the_same_files(sample: Sample, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("is_moved", [False, True], ids=["same-address", "another-address"])
-def test_a_folder_in_step_stays_so(sample: Sample, node: NodeProcess, *, is_moved: bool) -> None:
+def test_synced_folder_stays_in_sync(sample: Sample, node: NodeProcess, *, is_moved: bool) -> None:
     notes = sample.path / "folders/notes"
     settle_in(sample, notes, None if is_moved else node.url)
     before, there = tree(notes), seen_on(node)
@@ -100,7 +100,7 @@ def test_a_folder_in_step_stays_so(sample: Sample, node: NodeProcess, *, is_move
         assert client.get("/sync/conflicts/notes/both.txt").status_code == 404
 
 
-def test_a_killed_download_goes_on(sample: Sample, node: NodeProcess) -> None:
+def test_killed_download_resumes(sample: Sample, node: NodeProcess) -> None:
     large = sample.path / "folders/large"
     settle_in(sample, large, node.url)
     assert [path.name[:13] for path in large.iterdir()] == [".aeorsync-tmp"]
@@ -110,7 +110,7 @@ def test_a_killed_download_goes_on(sample: Sample, node: NodeProcess) -> None:
     assert found == sample.facts["contents"]["/files/large/zeros.bin"]
 
 
-def test_an_aeordb_node_is_known_again(sample: Sample, node: NodeProcess) -> None:
+def test_aeordb_peer_resumes_syncing(sample: Sample, node: NodeProcess) -> None:
     other = sample.aeordb()
     there = seen_on(node)
     with serving(other), node.client() as client:
@@ -129,6 +129,6 @@ def test_an_aeordb_node_is_known_again(sample: Sample, node: NodeProcess) -> Non
         assert len(shown) == len(sample.answers["/sync/conflicts"]["items"])
 
 
-def test_logins_are_known(sample: Sample) -> None:
+def test_saved_logins_are_read(sample: Sample) -> None:
     [login] = Profiles.find(sample.environment).all()
     assert (login.url, login.key) == (sample.facts["url"], sample.facts["key"])
