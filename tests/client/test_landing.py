@@ -93,7 +93,9 @@ def test_download_works_on_a_file_system_without_permission_bits(
     assert (tmp_path / "a").read_bytes() == BODY
 
 
-def test_symlink_at_the_destination_is_replaced_and_not_followed(tmp_path: Path, sentinel: Path) -> None:
+def test_symlink_at_the_destination_is_replaced_and_not_followed(
+    tmp_path: Path, sentinel: Path
+) -> None:
     """Class A: rsync CVE-2024-12747."""
     to = tmp_path / "a"
     to.symlink_to(sentinel)
@@ -183,7 +185,9 @@ def test_nothing_is_written_through_a_symlink(tmp_path: Path, sentinel: Path) ->
     assert [one.name for one in sentinel.parent.iterdir()] == ["secret"]
 
 
-def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(tmp_path: Path, sentinel: Path) -> None:
+def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(
+    tmp_path: Path, sentinel: Path
+) -> None:
     """Class A: rsync CVE-2026-53795: a parent directory changes between check and use."""
     root, away = tmp_path / "in", tmp_path / "away"
     (root / "d").mkdir(parents=True)

@@ -30,7 +30,9 @@ def flags(sample: Sample, tmp_path: Path) -> Iterator[tuple[str, ...]]:
         yield (*store, "--auth", f"file://{sample.path / 'identity'}", "--name", "shared")
 
 
-def test_shared_store_returns_the_recorded_responses(sample: Sample, flags: tuple[str, ...]) -> None:
+def test_shared_store_returns_the_recorded_responses(
+    sample: Sample, flags: tuple[str, ...]
+) -> None:
     assert_same_answers(sample, *flags, **KEYS)
 
 

@@ -36,7 +36,7 @@ def test_tools_are_compared_round_by_round() -> None:
     assert (found.median, found.low, found.high, found.rounds) == (1.0, 0.5, 1.5, 3)
 
 
-def test_a_round_that_the_other_sat_out_is_compared_with_its_median() -> None:
+def test_round_without_a_counterpart_is_compared_with_the_other_tools_median() -> None:
     found = arithmetic.ratio({0: 1.0, 1: 2.0, 2: 4.0}, {0: 4.0})
     assert (found.median, found.low, found.high, found.rounds) == (0.5, 0.25, 1.0, 1)
 
@@ -48,21 +48,21 @@ def test_the_best_peer_is_the_one_with_the_least_median() -> None:
 
 
 @pytest.mark.parametrize("power", [0.0, 0.5, 1.0, 2.0])
-def test_the_exponent_of_a_power_is_found(power: float) -> None:
+def test_exponent_of_a_power_law_is_estimated(power: float) -> None:
     points = [(size, 3.0 * size**power) for size in (1e4, 1e5, 1e6)]
     assert arithmetic.exponent(points) == pytest.approx(power)
 
 
-def test_a_logarithm_grows_with_hardly_any_exponent() -> None:
+def test_logarithmic_growth_has_an_exponent_near_zero() -> None:
     assert 0 < arithmetic.exponent([(10.0**n, math.log(10.0**n)) for n in (4, 5, 6)]) < 0.1
 
 
 @pytest.mark.parametrize("points", [[], [(1.0, 2.0)], [(5.0, 1.0), (5.0, 2.0)], [(1, 0), (2, 1)]])
-def test_what_has_no_exponent_gets_none(points: list[tuple[float, float]]) -> None:
+def test_exponent_is_none_for_insufficient_data(points: list[tuple[float, float]]) -> None:
     assert arithmetic.exponent(points) is None
 
 
-def test_worse_is_what_lies_beyond_the_spread_of_both_runs() -> None:
+def test_regression_must_exceed_the_spread_of_both_runs() -> None:
     old = figure(1.0, spread=(0.9, 1.2))
     assert verdict(old, figure(1.5, spread=(1.3, 1.6))) == "worse"
     assert verdict(old, figure(1.1, spread=(0.8, 1.6))) == ""
@@ -70,18 +70,18 @@ def test_worse_is_what_lies_beyond_the_spread_of_both_runs() -> None:
     assert verdict(old, figure(0.5, spread=(0.4, 0.6))) == "better"
 
 
-def test_of_a_rate_less_is_worse() -> None:
+def test_lower_rate_is_worse() -> None:
     old = figure(100, "1/s", (90, 110))
     assert verdict(old, figure(50, "1/s", (45, 55))) == "worse"
     assert verdict(old, figure(200, "1/s", (190, 210))) == "better"
 
 
-def test_a_figure_measured_once_is_given_some_room() -> None:
+def test_single_measurement_is_compared_with_a_tolerance() -> None:
     assert verdict(figure(1.0), figure(1.2)) == ""
     assert verdict(figure(1.0), figure(2.0)) == "worse"
 
 
-def test_a_change_is_told_in_percent_and_new_figures_are_left_out() -> None:
+def test_change_is_reported_in_percent_and_new_metrics_are_omitted() -> None:
     other = figure(1.0) | {"name": "another"}
     (change,) = arithmetic.changes([figure(2.0)], [other, figure(3.0)])
     assert (change.name, change.percent) == ("copying", 50.0)
@@ -95,7 +95,7 @@ def work(value: float) -> dict[str, Any]:
     return dict(made | {"rows": [figure(value)], "tables": ["| a |"]})
 
 
-def test_recording_a_work_leaves_the_others(tmp_path: Path) -> None:
+def test_recording_a_workload_keeps_the_other_workloads(tmp_path: Path) -> None:
     record = tmp_path / "benchmarks/record.json"
     assert recording.read(record) == {}
     recording.write({"one": work(1.0), "two": work(2.0)}, record)
@@ -106,7 +106,7 @@ def test_recording_a_work_leaves_the_others(tmp_path: Path) -> None:
     assert json.loads(record.read_text())["works"].keys() == {"one", "two"}
 
 
-def test_what_was_not_recorded_is_compared_with_nothing() -> None:
+def test_unrecorded_workload_is_not_compared() -> None:
     assert recording.compare({"one": work(1.0)}, {"two": work(1.0)}) is None
     assert recording.compare({"one": work(1.0)}, {"one": work(2.0)}).row_count == 4
 
@@ -121,19 +121,19 @@ def test_tables_are_filled_in_between_their_marks_and_nowhere_else() -> None:
     assert recording.fill("no marks", {"one": work(1.0)}) == "no marks"
 
 
-def test_what_was_never_recorded_leaves_the_page_as_it_is() -> None:
+def test_unrecorded_workload_leaves_the_page_unchanged() -> None:
     page = "<!-- measured: one two -->\nold\n<!-- end -->\n"
     assert recording.fill(page, {"three": work(1.0)}) == page
 
 
-def test_several_works_of_one_mark_share_a_table() -> None:
+def test_workloads_under_one_marker_share_a_table() -> None:
     page = "<!-- measured: one two-x -->\n<!-- end --> <!-- measured: one -->\n<!-- end -->"
     filled = recording.fill(page, {"one": work(1.0), "two-x": work(2.0)})
     assert filled.count("| copying |") == 2
     assert filled.count("| a |") == 1
 
 
-def test_a_busy_machine_is_told() -> None:
+def test_busy_machine_is_reported() -> None:
     busy = work(1.0)
     assert "busy" not in recording.told(busy)
     busy["before"] = busy["before"] | {"load": 5.0}
@@ -144,7 +144,7 @@ def samples(**tools: list[float]) -> dict[str, dict[int, float]]:
     return {name: dict(enumerate(took)) for name, took in tools.items()}
 
 
-def test_a_row_is_judged_by_the_ratios_that_are_its_target() -> None:
+def test_row_is_judged_by_its_target_ratios() -> None:
     rows = {"big": samples(rsync=[2, 2], syncthing=[4, 4], nodes=[1.9, 2.0], folder=[3.0, 3.0])}
     table = comparison_tables.ratios_table(rows).splitlines()
     (nodes,) = [line for line in table if "first time: nodes" in line]
@@ -168,7 +168,7 @@ def test_a_tool_that_was_not_measured_is_a_dash() -> None:
     assert lines[3].split(" | ")[1:] == ["-", "0.25 (0.20 to 0.30) |"]
 
 
-def test_what_was_shrunk_is_not_recorded() -> None:
+def test_scaled_down_run_is_not_recorded() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.benchmarks.command", "stages", "--scale", "0.1", "--record"],
         capture_output=True,
@@ -179,7 +179,7 @@ def test_what_was_shrunk_is_not_recorded() -> None:
     assert "not recorded" in done.stderr
 
 
-def test_the_floors_are_sums_of_what_the_machine_does() -> None:
+def test_lower_bounds_are_computed_from_machine_measurements() -> None:
     rates = ("loopback TCP, one connection", "BLAKE3, one core", "FastCDC, one core")
     values = dict.fromkeys(
         (*rates, "cp within the disk cache", "read from the disk cache"), 1000.0

@@ -38,7 +38,9 @@ def test_a_rule_that_matches_only_a_folder_gets_a_warning_with_a_suggestion(
     assert client.make_key(rules=[{"/": "-------y"}]).warnings == []
 
 
-def test_content_type_parameters_survive_move_copy_and_undelete(client: Client, folder: str) -> None:
+def test_content_type_parameters_survive_move_copy_and_undelete(
+    client: Client, folder: str
+) -> None:
     kind = 'image/jpeg; owner=ada; album="Summer 26"'
     for data in (b"small", bytes(range(256)) * 5000):
         client.put(f"{folder}/a", data, content_type=kind)

@@ -77,9 +77,7 @@ def test_a_file_and_any_part_of_it_can_be_read(
         read("")
 
 
-def test_read_with_a_stale_if_match_is_rejected(
-    client: Client, folder: str
-) -> None:
+def test_read_with_a_stale_if_match_is_rejected(client: Client, folder: str) -> None:
     old = client.put(f"{folder}/a", b"old").etag
     client.put(f"{folder}/a", b"new")
     with pytest.raises(PreconditionError):

@@ -85,9 +85,7 @@ def test_an_older_server_is_paged_by_offset(
     assert [told(after) for after in places] == as_now
 
 
-def test_listing_can_be_closed_early(
-    node: NodeProcess, client: Client, full: str
-) -> None:
+def test_listing_can_be_closed_early(node: NodeProcess, client: Client, full: str) -> None:
     async def look() -> list[str]:
         async with AsyncClient(node.url, node.key) as other:
             listing = other.list(full)

@@ -215,7 +215,9 @@ def test_unsupported_calls_are_rejected_and_send_nothing(node, diary, folder):
 
 
 @pytest.mark.parametrize("size", [600_000, len(LONG)])
-def test_mixed_or_swapped_chunks_are_rejected_before_any_byte_is_returned(client, diary, folder, size):
+def test_mixed_or_swapped_chunks_are_rejected_before_any_byte_is_returned(
+    client, diary, folder, size
+):
     a, b = f"{folder}/a", f"{folder}/b"
     diary.put(a, LONG[:size])
     diary.put(b, LONG[:size][::-1])

@@ -131,7 +131,9 @@ def test_forged_file_stops_renewal_and_the_folder_stays_usable(node, client, dia
     assert renew(node, folder).files == 1
 
 
-def test_different_folder_at_the_same_path_is_not_mistaken_for_the_renewed_one(node, client, diary, folder):
+def test_different_folder_at_the_same_path_is_not_mistaken_for_the_renewed_one(
+    node, client, diary, folder
+):
     diary.put(f"{folder}/a", b"a")
     moves = count()
 
