@@ -488,7 +488,7 @@ def opened(
 
 @pytest.mark.usefixtures("pulse")
 @pytest.mark.parametrize("path", [EVENTS, "/query"])
-async def test_a_slow_client_hears_nothing_of_what_came_after_its_key_ended(
+async def test_slow_client_receives_no_event_from_after_its_key_was_revoked(
     there: Served, path: str
 ) -> None:
     bodies: list[bytes] = []
@@ -541,7 +541,7 @@ async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
 
 @pytest.mark.usefixtures("pulse")
 @pytest.mark.parametrize("path", [EVENTS, "/events/me"])
-async def test_who_asks_for_a_pulse_has_one_and_nobody_else(call: Browser, path: str) -> None:
+async def test_keep_alive_heartbeats_are_sent_only_on_request(call: Browser, path: str) -> None:
     async def take_none(message: Message) -> None:
         if message.get("body") == sse.EMPTY:
             await asyncio.Event().wait()
@@ -565,7 +565,7 @@ async def test_who_asks_for_a_pulse_has_one_and_nobody_else(call: Browser, path:
 
 
 @pytest.mark.usefixtures("pulse")
-async def test_a_stream_has_a_pulse_while_the_node_starts_and_ends_when_it_has() -> None:
+async def test_stream_sends_heartbeats_during_startup_until_the_gate_closes() -> None:
     starting, send = StartupGate(SystemClock()), AsyncMock()
     stream = opened(App(starting, ENDPOINTS), "", send)
     await until(lambda: send.call_count > 3)
