@@ -57,7 +57,7 @@ def test_diff_omits_changes_and_deletions_of_hidden_paths(call: Browser, key: st
 
 
 @pytest.mark.usefixtures("key")
-def test_a_token_tells_nothing_and_is_good_under_the_rules_it_was_given_under(
+def test_cursor_is_opaque_and_valid_only_while_the_rules_are_unchanged(
     call: Browser,
 ) -> None:
     key, record = call.here.make_key(rules=RULES)
@@ -82,7 +82,7 @@ def test_hidden_paths_do_not_cause_empty_pages(call: Browser, key: str) -> None:
 
 
 @pytest.mark.usefixtures("key")
-def test_roots_of_snapshots_go_by_other_names_that_work(call: Browser) -> None:
+def test_restricted_key_gets_usable_aliases_for_snapshot_roots(call: Browser) -> None:
     own = call.json("POST", "/versions/snapshots", json={"name": "one"})["root_hash"]
     call("PUT", "/files/open/a", content=b"later")
     key, _ = call.here.make_key(rules=(*RULES, KeyRule("/", "----l---")))
