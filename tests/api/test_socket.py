@@ -83,7 +83,7 @@ async def test_connection_is_reusable_after_an_error_and_after_head(there: Serve
 
 
 @pytest.mark.usefixtures("in_folder")
-async def test_a_damaged_file_breaks_the_connection_off(there: Served, tmp_path: Path) -> None:
+async def test_damaged_file_aborts_the_connection(there: Served, tmp_path: Path) -> None:
     data = os.urandom(6 * MIB)
     await there.call("PUT", "/files/a", content=data)
     with next((tmp_path / "packs").glob("*.pack")).open("r+b") as file:
