@@ -109,7 +109,7 @@ def test_damaged_chunk_is_omitted_from_a_json_response(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_a_failure_is_told_whether_the_answer_has_begun_or_not(call: Browser) -> None:
+def test_failure_is_reported_as_a_status_or_as_an_error_frame(call: Browser) -> None:
     one = put(call.repository, "/a", b"one").content.refs[:32]
     headers = {"Accept": FRAMES_TYPE, "Content-Type": IDS_TYPE}
     with patch.object(call.repository, "stored_chunks", side_effect=UnavailableError("no disk")):
