@@ -68,7 +68,7 @@ def test_purge_is_refused_if_the_path_changed_after_the_dry_run(call: Browser) -
 
 @EACH_STORE
 @pytest.mark.usefixtures("kept_in")
-def test_the_bytes_of_what_was_purged_go_and_no_others(call: Browser) -> None:
+def test_purge_removes_only_the_chunks_of_purged_files(call: Browser) -> None:
     node = call.here.node
     repository, wall = node.repository, node.wall
     for text in (b"hunter1", b"hunter2"):
