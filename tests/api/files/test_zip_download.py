@@ -165,7 +165,7 @@ def test_files_whose_sanitized_names_collide_are_both_included(call: Browser) ->
 
 
 @pytest.mark.usefixtures("in_folder")
-def test_damage_found_while_sending_breaks_the_archive_off(call: Browser, tmp_path: Path) -> None:
+def test_damage_found_while_sending_aborts_the_archive(call: Browser, tmp_path: Path) -> None:
     put(call, "/d/a", random.Random(1).randbytes(4 * limits.MIB))
     put(call, "/d/b", b"after it")
     damage(tmp_path, 7 * limits.MIB // 2)
