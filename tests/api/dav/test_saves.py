@@ -227,7 +227,7 @@ def test_client_is_identified_by_its_key_not_its_address(call: Browser) -> None:
 
 
 @pytest.mark.usefixtures("edited")
-def test_an_updated_program_continues_with_what_its_key_has_read(call: Browser, dav: Dav) -> None:
+def test_new_program_version_inherits_the_reads_of_its_key(call: Browser, dav: Dav) -> None:
     send(dav, [WRITE], agent="test/2")
     assert sides(call) == [b"bob", b"ada"]
 
