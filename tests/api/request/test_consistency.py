@@ -89,7 +89,7 @@ def test_retry_after_504_writes_no_second_version_and_waits_for_a_quorum(
 
 
 @pytest.mark.usefixtures("stream")
-def test_a_folder_may_ask_for_more_and_a_request_may_say_otherwise(call: Browser) -> None:
+def test_folder_policy_sets_consistency_and_a_request_can_override_it(call: Browser) -> None:
     call.json("PUT", "/sync/policies", json={"path": "/safe", "consistency": "quorum"})
     put(call, "/other")
     assert call.status("PUT", "/files/safe/a") == 504
