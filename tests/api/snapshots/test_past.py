@@ -39,7 +39,7 @@ def days(call: Browser) -> list[int]:
 
 
 @pytest.mark.usefixtures("days")
-def test_each_replaced_version_is_listed_read_and_brought_back(call: Browser) -> None:
+def test_each_replaced_version_can_be_listed_read_and_restored(call: Browser) -> None:
     tuesday, monday = kept(call, "d/a.txt")
     assert [one["end"] for one in (tuesday, monday)] == ["replaced", "replaced"]
     assert monday["written_at"] < monday["given_up_at"] <= tuesday["written_at"]
@@ -73,7 +73,7 @@ def test_folder_restore_to_a_time_matches_its_preview_and_can_be_undone(
 
 
 @pytest.mark.usefixtures("days")
-def test_what_is_deleted_now_is_in_the_list_until_something_is_written_there(
+def test_deleted_version_is_listed_and_can_be_restored_repeatedly(
     call: Browser,
 ) -> None:
     for _ in range(2):
