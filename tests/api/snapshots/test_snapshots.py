@@ -87,7 +87,7 @@ def test_a_snapshot_reads_as_it_was(call: Browser, old: dict[str, object]) -> No
 
 
 @pytest.mark.usefixtures("old")
-def test_the_past_keeps_to_ranges_and_conditions(call: Browser) -> None:
+def test_snapshot_reads_support_ranges_and_conditions(call: Browser) -> None:
     url = "/files/d/a.txt?snapshot=one"
     part = call("GET", url, headers={"Range": "bytes=1-3"})
     assert (part.status_code, part.text) == (206, "irs")
@@ -100,7 +100,7 @@ def test_the_past_keeps_to_ranges_and_conditions(call: Browser) -> None:
 
 @EACH_STORE
 @pytest.mark.usefixtures("old")
-def test_the_present_root_is_a_version_while_it_is_read_though_others_write(
+def test_current_root_stays_readable_during_concurrent_writes(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     repository = call.repository
@@ -244,7 +244,7 @@ def test_single_file_is_restored_from_a_snapshot(call: Browser, old: dict[str, o
 
 
 @pytest.mark.usefixtures("old")
-def test_a_version_that_only_a_snapshot_has_is_read_and_comes_back(call: Browser) -> None:
+def test_version_found_only_in_a_snapshot_can_be_read_and_restored(call: Browser) -> None:
     version = call("HEAD", "/files/d/a.txt?snapshot=one").headers["x-aeorsync-version"]
     assert call.read(f"/d/a.txt?version={version}") == b"first"
     assert call.read(f"/gone.txt?version={version}") is None
@@ -254,7 +254,7 @@ def test_a_version_that_only_a_snapshot_has_is_read_and_comes_back(call: Browser
 
 
 @pytest.mark.usefixtures("old")
-def test_a_file_comes_back_where_its_folder_is_gone_or_a_folder_has_come(call: Browser) -> None:
+def test_restore_recreates_parents_and_replaces_a_folder_but_no_parent_file(call: Browser) -> None:
     call("DELETE", "/files/d?recursive=true")
     call("POST", "/versions/restore/d/a.txt", json={"snapshot": "one"})
     assert call.read("/d/a.txt") == b"first"
