@@ -35,7 +35,7 @@ async def test_root_receives_import_events(there: Served) -> None:
 
 
 @pytest.mark.usefixtures("fast_beat")
-async def test_root_is_told_the_figures_with_each_beat(there: Served) -> None:
+async def test_root_receives_metrics_with_each_heartbeat(there: Served) -> None:
 
     async with there.listen("/system/events") as stream:
         told = await stream.of("metrics")
@@ -44,7 +44,7 @@ async def test_root_is_told_the_figures_with_each_beat(there: Served) -> None:
 
 
 @pytest.mark.usefixtures("fast_beat")
-async def test_who_is_bound_by_rules_hears_nothing_of_all_that(there: Served) -> None:
+async def test_restricted_key_receives_no_transient_events(there: Served) -> None:
 
     key = there.here.key(("/**", "crudlify"), ("/", "crudlify"))
     async with there.listen("/system/events", token=key) as stream, there.here.client() as client:
@@ -57,7 +57,7 @@ async def test_who_is_bound_by_rules_hears_nothing_of_all_that(there: Served) ->
 
 
 @pytest.mark.usefixtures("fast_beat")
-async def test_nothing_is_addressed_to_anybody_alone(there: Served) -> None:
+async def test_personal_event_stream_sends_only_pings(there: Served) -> None:
 
     async with there.listen("/events/me") as stream, there.here.client() as client:
         await client.put("/files/a", content=b"1")
