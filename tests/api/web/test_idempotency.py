@@ -239,9 +239,7 @@ def test_forks_and_users_are_made_once_wherever_the_node_is_killed(call: Browser
 
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize("query", ["", "?fork=f"])
-def test_of_several_copies_a_repeat_makes_only_those_that_are_left(
-    call: Browser, query: str
-) -> None:
+def test_retried_copy_makes_only_the_remaining_copies(call: Browser, query: str) -> None:
     call("POST", "/versions/forks", json={"name": "f"})
     put(call, f"/a{query}", b"a")
     body = {"paths": ["/a", "/b"], "destination": "/to"}
@@ -255,7 +253,7 @@ def test_of_several_copies_a_repeat_makes_only_those_that_are_left(
 
 @pytest.mark.usefixtures("killed")
 @pytest.mark.parametrize("which", [{"prefix": "/c"}, {"paths": ["/c/a", "/c/b"]}])
-def test_a_repeat_settles_no_conflict_that_came_since(
+def test_retried_resolution_does_not_resolve_newer_conflicts(
     call: Browser, which: dict[str, object]
 ) -> None:
     conflict(call, "/c/a", "/c/b")
