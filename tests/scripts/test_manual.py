@@ -1,4 +1,4 @@
-"""The man pages and the completion of the shells are made from the commands, for each build."""
+"""Man pages and shell completions are generated from the commands in every build."""
 
 import os
 import re
@@ -19,7 +19,7 @@ PROGRAM = ROOT / "tests/tools/release/man_pages.py"
 
 @pytest.fixture(scope="module")
 def share(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What a build puts into ``share``."""
+    """The ``share`` directory that a build generates."""
     folder = tmp_path_factory.mktemp("share")
     command = [sys.executable, PROGRAM, folder]
     subprocess.run(command, check=True, env={**os.environ, "SOURCE_DATE_EPOCH": "1"})

@@ -1,4 +1,4 @@
-"""The defects that `./scripts/mutants` makes still fit the code, and one is made and noticed."""
+"""All mutants still match the source, and `./scripts/mutants` reports the survivors."""
 
 import json
 import os

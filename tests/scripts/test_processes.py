@@ -1,4 +1,4 @@
-"""A process of ours that was forked is what one that was started would be."""
+"""A forked test subprocess behaves like a newly started one."""
 
 import os
 import signal
@@ -14,7 +14,7 @@ SHOW = [sys.executable, "-m", "tests.support.showing"]
 
 
 def plain(words: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
-    """The same, started from nothing: by a shell, which nobody here has an eye on."""
+    """Run the command through a shell, which bypasses the fork optimization."""
     return subprocess.run(
         ["sh", "-c", 'exec "$@"', "sh", *words],
         cwd=folder,

@@ -21,7 +21,7 @@ def test_a_ring_under_load_loses_nothing_and_comes_to_rest(tmp_path: Path) -> No
         checkpoint_s=5,
         trouble_s=2,
         sample_s=1,
-        # On a machine that does much else nothing is said about speed.
+        # Latency is not meaningful on a busy machine.
         latency_limit_s=60,
     )
     report = asyncio.run(Run(tmp_path, settings, print).go())

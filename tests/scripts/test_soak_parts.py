@@ -1,4 +1,4 @@
-"""What judges a long run must find what is wrong, and nothing else."""
+"""The soak test's checkers report real violations and no false ones."""
 
 import json
 import math
@@ -15,7 +15,7 @@ HERE, THERE = 0, 1
 
 
 class Judge:
-    """An oracle, and what it complained of."""
+    """An oracle and the kinds of violations that it reported."""
 
     def __init__(self) -> None:
         self.kinds: list[str] = []
@@ -31,7 +31,7 @@ class Judge:
         return self.oracle.begin(PATH, None if deletes else self.content(), covers, HERE)
 
     def write(self, token: Token | None = None, *, deletes: bool = False) -> tuple[str, Token]:
-        """Write and be told so; returns the hash and the next base."""
+        """Record an acknowledged write, and return its hash and the next base."""
         sent = self.begin(token, deletes=deletes)
         after = self.oracle.done(sent, "e", node=HERE)
         assert after is not None
@@ -246,7 +246,7 @@ def test_a_slope_is_found_through_restarts_and_ignores_what_comes_before() -> No
     found = slope([life(0, 80), life(600, 40), life(1200, 120)], since=300, warm_up=120)
     assert found is not None
     assert found.per_hour == pytest.approx(7, abs=0.05)
-    assert found.seconds == pytest.approx(480, abs=10)  # of one life
+    assert found.seconds == pytest.approx(480, abs=10)  # the span of one process lifetime
     assert slope([Life(0)], since=0, warm_up=0) is None
 
 
