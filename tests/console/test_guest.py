@@ -77,7 +77,7 @@ def test_limited_key_can_modify_and_find_only_permitted_files(
 
 
 @pytest.mark.usefixtures("no_conflicts")
-def test_they_resolve_what_they_may_change_and_see_nothing_else(
+def test_limited_key_sees_and_resolves_only_permitted_conflicts(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, "/guest/mine/torn.txt")
