@@ -21,7 +21,7 @@ MOST_BYTES = 200_000
 
 
 @pytest.mark.usefixtures("no_conflicts")
-def test_a_conflict_is_counted_and_leads_to_its_versions(
+def test_conflicts_are_counted_and_link_to_their_versions(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/first.txt")
