@@ -144,7 +144,7 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
 
 
 @pytest.mark.usefixtures("no_conflicts")
-def test_a_conflict_in_it_is_left_to_aeorsync(
+def test_conflict_in_a_private_folder_must_be_resolved_with_the_client(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     disagree(client, f"{folder}/plain.txt")
