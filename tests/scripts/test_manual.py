@@ -39,13 +39,13 @@ def test_the_page_of_a_command_has_all_its_flags(share: Path, name: str) -> None
                 assert re.search(rf"^\.B .*{flag}\b", text, re.MULTILINE)
 
 
-def test_the_first_page_leads_to_all_others(share: Path) -> None:
+def test_main_man_page_references_all_other_pages(share: Path) -> None:
     named = set(re.findall(r"^\.BR (\S+) \(1\)", page(share, "aeorsync"), re.MULTILINE))
     written = {path.stem for path in (share / "man/man1").iterdir()}
     assert named == written - {"aeorsync"}
 
 
-def test_no_page_has_a_fault(share: Path) -> None:
+def test_man_pages_pass_mandoc_lint(share: Path) -> None:
     mandoc = ROOT / ".venv/proxies/usr/bin/mandoc"
     if not mandoc.exists():
         text = f"{mandoc} is missing: ./scripts/install --test could not get it by apt"
@@ -58,7 +58,7 @@ def test_no_page_has_a_fault(share: Path) -> None:
 
 
 @pytest.mark.parametrize("shell", ["bash", "fish", "zsh"])
-def test_the_completion_is_sound(share: Path, shell: str) -> None:
+def test_completion_script_has_valid_syntax(share: Path, shell: str) -> None:
     [script] = [
         path for path in share.rglob("*aeorsync*") if shell in str(path.relative_to(share))
     ]
@@ -67,7 +67,7 @@ def test_the_completion_is_sound(share: Path, shell: str) -> None:
         subprocess.run([shell, "-n", script], check=True)
 
 
-def test_a_build_gets_all_that_the_commands_load(tmp_path: Path) -> None:
+def test_build_hook_declares_every_dependency_that_the_commands_import(tmp_path: Path) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     code = f"""if True:
         import runpy, sys
