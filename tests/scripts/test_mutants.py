@@ -58,12 +58,12 @@ def run(root: Path, table: str, *words: str) -> subprocess.CompletedProcess[str]
     )
 
 
-def test_there_are_many() -> None:
+def test_at_least_sixty_mutants_are_defined() -> None:
     assert len(ALL) >= 60
 
 
 @pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
-def test_a_defect_fits_the_code_and_names_tests_that_are_there(mutant: Any) -> None:
+def test_mutant_matches_the_source_and_names_existing_tests(mutant: Any) -> None:
     mutants.changed(mutant)
     assert mutant.find != mutant.replace
     for test in mutant.tests:
@@ -72,7 +72,7 @@ def test_a_defect_fits_the_code_and_names_tests_that_are_there(mutant: Any) -> N
         assert not name or f"def {name}(" in (ROOT / path).read_text()
 
 
-def test_the_page_is_given_the_last_result_and_stays_as_it_is_otherwise() -> None:
+def test_recording_updates_only_the_last_result_line_of_the_page() -> None:
     verdicts = [
         mutants.Verdict("one", "It holds.", by, was_named=True, seconds=2.0)
         for by in ("a test", None)
@@ -83,13 +83,13 @@ def test_the_page_is_given_the_last_result_and_stays_as_it_is_otherwise() -> Non
     assert changed.startswith("Last result: 1 of 2 caught, 4 s of work (")
 
 
-def test_one_that_does_not_fit_is_an_error(tmp_path: Path) -> None:
+def test_mutant_that_does_not_match_the_source_is_an_error(tmp_path: Path) -> None:
     done = run(tmp_path, TABLE.replace('find = "max(a, b)"', 'find = "min(a, b)"'))
     assert done.returncode == 2
     assert "harmless: `min(a, b)` is 0 times in larger" in done.stderr
 
 
-def test_a_defect_is_made_in_a_copy_and_the_one_that_nobody_notices_is_told(
+def test_mutants_are_applied_to_a_copy_and_survivors_are_reported(
     tmp_path: Path,
 ) -> None:
     done = run(tmp_path, TABLE, "--json")
