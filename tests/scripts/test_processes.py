@@ -39,7 +39,7 @@ def forked(words: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.parametrize("end", ["0", "7", "error"])
-def test_it_has_the_same_arguments_streams_folder_environment_and_end(
+def test_forked_process_has_the_same_arguments_streams_environment_and_exit_code(
     tmp_path: Path, end: str
 ) -> None:
     words = [*SHOW, end, "ein Wort"]
@@ -49,7 +49,7 @@ def test_it_has_the_same_arguments_streams_folder_environment_and_end(
     assert other.stderr.splitlines()[-1:] == one.stderr.splitlines()[-1:]
 
 
-def test_our_script_has_the_name_a_user_knows(tmp_path: Path) -> None:
+def test_forked_script_reports_the_usual_program_name(tmp_path: Path) -> None:
     script = [str(Path(sys.executable).with_name("aeorsync")), "ls", "--nonsense"]
     one, other = plain(script, tmp_path), forked(script, tmp_path)
     assert "aeorsync ls" in other.stderr
@@ -57,7 +57,7 @@ def test_our_script_has_the_name_a_user_knows(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_it_is_ended_by_signals_as_any_other(number: signal.Signals) -> None:
+def test_forked_process_is_terminated_by_signals(number: signal.Signals) -> None:
     with subprocess.Popen([*SHOW, "wait"], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as one:
         assert one.stdout is not None
         assert one.stdout.readline()
@@ -66,7 +66,7 @@ def test_it_is_ended_by_signals_as_any_other(number: signal.Signals) -> None:
         assert one.wait(30) == -number
 
 
-def test_only_what_is_ours_is_forked_and_nothing_the_interpreter_looks_at_is_lost() -> None:
+def test_only_project_commands_with_a_compatible_environment_are_forked() -> None:
     python = sys.executable
     assert command_of([python, "-m", "aeorsync", "ls"]) == Command("aeorsync", ["ls"])
     assert command_of([python, "-m", "pip"]) is None
