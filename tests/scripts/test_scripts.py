@@ -41,7 +41,7 @@ def test_scripts_holds_only_commands_and_at_most_25() -> None:
 
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=lambda path: path.name)
-def test_a_script_is_sound_bash_and_can_be_run(script: Path) -> None:
+def test_script_is_valid_bash_and_executable(script: Path) -> None:
     subprocess.run(["bash", "-n", script], check=True)
     assert os.access(script, os.X_OK)
 
@@ -60,7 +60,7 @@ def test_a_script_runs_from_any_folder(script: Path) -> None:
     assert 'cd "$(dirname "${BASH_SOURCE[0]}")/.."' in script.read_text()
 
 
-def test_install_refuses_what_it_does_not_know(tmp_path: Path) -> None:
+def test_install_rejects_an_unknown_option(tmp_path: Path) -> None:
     done = subprocess.run(
         [ROOT / "scripts/install", "--tset"], cwd=tmp_path, capture_output=True, check=False
     )
