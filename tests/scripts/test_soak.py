@@ -9,7 +9,7 @@ from tests.tools.soak.run import Run, Settings
 
 
 @pytest.mark.timeout(400)
-def test_a_ring_under_load_loses_nothing_and_comes_to_rest(tmp_path: Path) -> None:
+def test_ring_under_load_loses_no_data_and_converges(tmp_path: Path) -> None:
     settings = Settings(
         seconds=5,
         seed=3,
