@@ -51,20 +51,20 @@ def judge() -> Judge:
     return Judge()
 
 
-def test_what_was_acknowledged_has_to_be_there(judge: Judge) -> None:
+def test_missing_acknowledged_write_is_a_lost_write(judge: Judge) -> None:
     _, token = judge.write()
     last, _ = judge.write(token)
     assert judge.judge(last) == []
     assert judge.judge() == ["lost write"]
 
 
-def test_what_was_overwritten_must_not_come_back(judge: Judge) -> None:
+def test_overwritten_version_that_reappears_is_a_resurrection(judge: Judge) -> None:
     first, token = judge.write()
     last, _ = judge.write(token)
     assert judge.judge(last, first) == ["resurrection"]
 
 
-def test_what_was_deleted_must_not_come_back(judge: Judge) -> None:
+def test_deleted_version_that_reappears_is_a_resurrection(judge: Judge) -> None:
     first, token = judge.write()
     judge.write(token, deletes=True)
     assert judge.judge() == []
@@ -77,7 +77,7 @@ def test_bytes_that_nobody_wrote_are_wrong(judge: Judge) -> None:
     assert judge.judge(last, "f00") == ["wrong bytes", "wrong bytes"]
 
 
-def test_two_who_had_not_seen_each_other_both_stay(judge: Judge) -> None:
+def test_both_concurrent_writes_must_be_kept(judge: Judge) -> None:
     _, token = judge.write()
     one, _ = judge.write(token)
     other, _ = judge.write(token)
@@ -91,7 +91,7 @@ def test_a_conflict_without_two_writers_is_false(judge: Judge) -> None:
     assert judge.judge(last, in_conflict=True) == ["false conflict"]
 
 
-def test_who_has_seen_both_ends_both(judge: Judge) -> None:
+def test_write_based_on_both_versions_supersedes_both(judge: Judge) -> None:
     _, token = judge.write()
     one, _ = judge.write(token)
     other, _ = judge.write(token)
@@ -122,7 +122,9 @@ def test_a_node_may_show_a_picked_version_whose_first_writer_it_saw_replaced(jud
 
 
 @pytest.mark.parametrize("happened", [True, False])
-def test_what_is_in_doubt_may_have_happened_or_not(judge: Judge, *, happened: bool) -> None:
+def test_unacknowledged_write_may_or_may_not_have_been_applied(
+    judge: Judge, *, happened: bool
+) -> None:
     first, token = judge.write()
     sent = judge.begin(token)
     assert judge.read(sent.write.hash) == []
@@ -130,19 +132,19 @@ def test_what_is_in_doubt_may_have_happened_or_not(judge: Judge, *, happened: bo
     assert judge.judge(sent.write.hash if happened else first) == []
 
 
-def test_a_doubt_does_not_excuse_that_both_are_gone(judge: Judge) -> None:
+def test_unacknowledged_write_does_not_excuse_a_missing_file(judge: Judge) -> None:
     _, token = judge.write()
     judge.begin(token)
     assert judge.judge() == ["lost write"]
 
 
-def test_a_deletion_in_doubt_excuses_that_the_file_is_gone(judge: Judge) -> None:
+def test_unacknowledged_deletion_excuses_a_missing_file(judge: Judge) -> None:
     _, token = judge.write()
     judge.begin(token, deletes=True)
     assert judge.judge() == []
 
 
-def test_a_doubt_that_somebody_has_seen_is_none(judge: Judge) -> None:
+def test_unacknowledged_write_counts_as_applied_once_it_was_observed(judge: Judge) -> None:
     first, token = judge.write()
     sent = judge.begin(token)
     last, _ = judge.write(Token("e", frozenset({sent.write.number})))
@@ -150,7 +152,7 @@ def test_a_doubt_that_somebody_has_seen_is_none(judge: Judge) -> None:
     assert judge.judge(last, first, in_conflict=True) == ["resurrection", "false conflict"]
 
 
-def test_what_was_refused_never_was(judge: Judge) -> None:
+def test_rejected_write_must_not_be_visible(judge: Judge) -> None:
     first, token = judge.write()
     sent = judge.begin(token)
     judge.oracle.refused(sent)
@@ -171,7 +173,7 @@ def test_a_node_that_acknowledged_a_file_has_it(judge: Judge) -> None:
     assert judge.read(None) == ["lost write"]
 
 
-def test_a_read_that_began_before_a_write_may_show_what_was(judge: Judge) -> None:
+def test_read_that_began_before_a_write_may_return_the_old_version(judge: Judge) -> None:
     first, token = judge.write()
     look = judge.oracle.look(PATH, HERE)
     judge.write(token)
@@ -191,7 +193,7 @@ def created(mark: str, path: str, content_hash: str) -> tuple[str, str, dict[str
     return mark, "entries_created", {"path": path, "entry_type": "file", "hash": content_hash}
 
 
-def test_a_stream_that_was_told_all_missed_nothing() -> None:
+def test_stream_that_received_all_events_has_missed_nothing() -> None:
     hearer = told(
         "", created("1-a", "/x", "h1"), ("2-a", "entries_deleted", {"path": "/y"}),
         created("3-a", "/x", "h2"),
@@ -200,31 +202,31 @@ def test_a_stream_that_was_told_all_missed_nothing() -> None:
     assert hearer.wrong == []
 
 
-def test_a_stream_that_was_not_told_of_a_change_missed_it() -> None:
+def test_stream_without_an_event_for_a_change_has_missed_it() -> None:
     hearer = told("", created("1-a", "/x", "h1"))
     assert hearer.missed({"/x": "h1", "/z": "h3"}, ["/x", "/z"]) == ["/z is h3 and was never told"]
     assert hearer.missed({"/x": "h2"}, ["/x"]) == ["/x is h2, told was h1"]
 
 
-def test_a_folder_that_is_told_of_has_taken_the_place_of_a_file() -> None:
+def test_folder_event_replaces_a_file_at_the_same_path() -> None:
     entry = {"path": "/x", "entry_type": "directory"}
     hearer = told("", created("1-a", "/x", "h1"), ("2-a", "entries_created", entry))
     assert hearer.missed({}, ["/x"]) == []
 
 
-def test_a_stream_of_a_folder_hears_of_that_folder_only() -> None:
+def test_folder_stream_must_not_receive_events_from_other_folders() -> None:
     hearer = told("/d", created("1-a", "/d/x", "h1"), created("2-a", "/dd/x", "h1"))
     assert len(hearer.wrong) == 1
     assert told("/d").missed({"/other": "h"}, ["/other"]) == []
 
 
-def test_ids_that_go_back_and_resets_are_wrong() -> None:
+def test_decreasing_event_ids_and_resets_are_violations() -> None:
     hearer = told("", created("2-a", "/x", "h1"), created("1-a", "/x", "h1"))
     hearer.take(b"id: 9-a\nevent: reset\ndata: {}")
     assert ["id 1-a" in line or "reset" in line for line in hearer.wrong] == [True, True]
 
 
-def test_percentiles_are_those_of_what_was_added() -> None:
+def test_latency_percentiles_are_accurate_and_can_be_merged() -> None:
     latencies = Latencies()
     for number in range(1, 1001):
         latencies.add(number / 1000)
@@ -235,7 +237,7 @@ def test_percentiles_are_those_of_what_was_added() -> None:
     assert (again.count, again.most) == (2000, 1.0)
 
 
-def test_a_slope_is_found_through_restarts_and_ignores_what_comes_before() -> None:
+def test_growth_slope_spans_restarts_and_ignores_warm_up() -> None:
     def life(began: float, level: float) -> Life:
         made = Life(began)
         for at in range(int(began), int(began) + 600, 5):
@@ -250,7 +252,7 @@ def test_a_slope_is_found_through_restarts_and_ignores_what_comes_before() -> No
     assert slope([Life(0)], since=0, warm_up=0) is None
 
 
-def test_one_step_is_no_slope_and_two_are() -> None:
+def test_one_step_is_not_counted_as_growth_but_two_steps_are() -> None:
     def stairs(*steps: int) -> Life:
         made = Life(0)
         for at in range(0, 1800, 5):
@@ -264,7 +266,7 @@ def test_one_step_is_no_slope_and_two_are() -> None:
     assert two.per_hour > 48
 
 
-def test_many_samples_make_a_slope_soon() -> None:
+def test_slope_of_many_samples_uses_at_most_500() -> None:
     many = Life(0)
     for at in range(4000):
         many.add(at, at / 3600)
