@@ -1,11 +1,11 @@
-"""Replaces versions with stamps from the future.
+"""Replaces versions whose stamps are in the future.
 
-Other nodes refuse a version whose stamp is far ahead of their clocks. A node writes such versions
-while its own clock is far ahead. Once the clock is right, the node writes a new version of each,
-with the same content, the same conflicts and a stamp of now.
+Other nodes reject a version whose stamp is far ahead of their clocks. A node writes such versions
+while its own clock is far ahead. Once the clock is correct, the node replaces each of them with a
+new version that has the same content, the same conflicts and a current stamp.
 
-To find them, it reads all entries of the trees. It does so only if the head's stamp is still
-ahead, or if the writer has recorded that it went back to a lower stamp (`AHEAD`).
+Finding these versions requires a scan of all tree entries. The node scans only if the head's stamp
+is still ahead, or if the writer has recorded that it reverted to a lower stamp (`AHEAD`).
 """
 
 from collections.abc import Iterator

@@ -1,12 +1,13 @@
-"""Marks every tree node and chunk that a tree refers to.
+"""Marks every tree node and chunk that a tree references.
 
-It remembers tree nodes and manifest pieces exactly, and skips everything below one that it has
-marked already. So marking again after a change reads only the nodes that changed. Data chunks are
-far more, so it keeps them in a `storage.maintenance.marking.BloomFilter`. It takes about 4 bytes
-of memory for each entry and 4 bytes for each chunk.
+Tree nodes and manifest pieces are tracked in exact sets, and everything below an already marked
+one is skipped. Marking again after a change therefore reads only the nodes that changed. Data
+chunks are far more numerous, so they are tracked in a `storage.maintenance.marking.BloomFilter`.
+Marking needs about 4 bytes of memory per entry and 4 bytes per chunk.
 
-Where folders limit their copies, this node has only some of the chunks of files that belong on
-other nodes. It marks those, unless a file is released (`storage.maintenance.released`).
+If a folder limits its number of copies, this node has only some chunks of the files that are
+placed on other nodes. Those chunks are marked unless the file is released
+(`storage.maintenance.released`).
 """
 
 import struct
@@ -49,12 +50,12 @@ class Marking:
         released: Released = NOTHING,
         is_fine: bool = False,
     ) -> None:
-        """Start without marks.
+        """Start with nothing marked.
 
-        The chunks of files that were deleted before ``deleted_since`` (milliseconds since the Unix
-        epoch) are not marked, nor those of versions that were replaced before ``replaced_since``,
-        unless their keys are ``protected``. ``check`` is called regularly; an error that it raises
-        ends the marking. For ``is_fine`` see `BloomFilter`.
+        The chunks of files deleted before ``deleted_since`` (milliseconds since the Unix epoch)
+        are not marked. The chunks of versions replaced before ``replaced_since`` are not marked
+        either, unless their keys are in ``protected``. ``check`` is called regularly and may raise
+        an exception to stop the marking. For ``is_fine``, see `BloomFilter`.
         """
         self._check = check
         self._deleted_since = deleted_since
@@ -72,8 +73,8 @@ class Marking:
         # Chunks of released files; a marked file may need them, too.
         self.released = BloomFilter(held if released else 0, salt)
         self.versions = 0  # number of versions read
-        # Why some chunks could not be marked; None when all were. Chunks below a damaged node are
-        # unknown, so no chunk may be swept then.
+        # The reason why some chunks could not be marked, or None. The chunks below a damaged tree
+        # node are unknown, so no chunk may be swept if this is set.
         self.damage: str | None = None
 
     def add_head_tree(self, root: bytes) -> None:
@@ -181,9 +182,10 @@ def stored_node(store: Store, name: bytes) -> Node:
 class BloomFilter:
     """A set of 32-byte hashes with false positives, but no false negatives.
 
-    Ids are hashes already, so their own bytes give the positions of their bits. The filter always
-    contains an added id, and also about one in 400 that were never added. In a garbage collection,
-    such a chunk stays until the next run, which has another salt and so other false positives.
+    Ids are already hashes, so their own bytes determine their bit positions. The filter always
+    contains an added id. It also contains about one in 400 of the ids that were never added. In a
+    garbage collection, such a chunk survives until the next run, which uses a different salt and
+    therefore has different false positives.
     """
 
     def __init__(self, expected: int, salt: int, *, is_fine: bool = False) -> None:

@@ -35,7 +35,7 @@ class Scrubbed:
     # Ids of damaged chunks, which are now quarantined, and of missing chunks that files need.
     damaged_chunks: list[bytes] = field(default_factory=list)
     damaged_nodes: int = 0  # number of tree nodes that do not match their id
-    # The first `MAX_FILES` files that cannot be read, with their chunks among these.
+    # The first `MAX_FILES` unreadable files, each with its damaged or missing chunks.
     files: dict[str, set[bytes]] = field(default_factory=dict)
 
 
@@ -44,9 +44,9 @@ def scrub(
     progress: Progress = quiet,
     check: Callable[[], None] = lambda: None,
 ) -> Scrubbed:
-    """Read and check everything. Blocking; takes as long as reading all data once.
+    """Read and verify all data. Blocking; takes as long as reading all data once.
 
-    ``check`` is called regularly; an error that it raises ends the scrubbing.
+    ``check`` is called regularly and may raise an exception to stop the scrub.
     """
     found = Scrubbed()
     total = repository.store.sizes().chunks
@@ -84,7 +84,7 @@ def _scrub_nodes(
             try:
                 is_sound = node_id(repository.store.node(name)) == name
             except CorruptError:
-                # Unless a commit has removed it meanwhile, its row cannot be read.
+                # The row is unreadable, unless a concurrent commit has removed it.
                 is_sound = bool(repository.store.missing_nodes([name]))
             found.damaged_nodes += not is_sound
         progress("nodes", found.nodes, 0)
@@ -105,7 +105,7 @@ def _find_missing_chunks(
         except CorruptError:
             if not found.damaged_nodes:
                 raise
-            break  # it is counted, and the damaged chunks are still to be fetched
+            break  # already counted; the damaged chunks must still be fetched
         if not items:
             break
         check()
@@ -136,6 +136,6 @@ def _needed(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
         except CorruptError:
             continue  # `verify` reports invalid chunk lists
     if repository.placement.is_limited_at(key):
-        # Other nodes have the rest.
+        # Other nodes store the remaining chunks.
         return {name for name in needed if repository.damage.is_lost(name)}
     return needed

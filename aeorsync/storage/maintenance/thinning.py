@@ -27,7 +27,7 @@ BATCH: Final = 1000
 
 
 class Replaced(NamedTuple):
-    """A replaced version, with the key and the encoded entry of the tombstone that keeps it."""
+    """A replaced version, with the key and encoded entry of the tombstone that stores it."""
 
     key: bytes
     data: bytes
@@ -54,7 +54,7 @@ def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[Replaced]]]:
 
 
 def thin(repository: Repository) -> int:
-    """Remove the surplus replaced versions of all paths; return how many. Blocking."""
+    """Remove the surplus replaced versions of all paths and return their number. Blocking."""
     removed = 0
     repository.policies.renew()
     with repository.view() as view:
@@ -65,7 +65,7 @@ def thin(repository: Repository) -> int:
 
 
 def _surplus(repository: Repository, view: View) -> Iterator[tuple[bytes, Entry]]:
-    """Yield the tombstones that keep the surplus replaced versions."""
+    """Yield the tombstones that store the surplus replaced versions."""
     now_ms = repository.proven.now_ms()
     for path_key, versions in replaced_by_path(view):
         spans = [

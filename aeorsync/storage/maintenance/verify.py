@@ -1,19 +1,20 @@
-"""Verifies a whole store: every byte, every reference, every rule.
+"""Verifies all data, references and invariants of a store.
 
-1. *Chunks*: reads each one and checks it against its id.
-2. *Trees*: the live tree, tombstones, snapshots and forks. Checks each node against its id and the
-   rules of `core.tree`; decodes and checks each entry as if a peer had sent it.
-3. *Files*: reads each one through its references, and checks its content hash and size.
-4. *Records*: checks that the database is undamaged (`storage.store.tables`), that the feed has
-   no gap and ends at the head, and that conflicts are listed.
+1. *Chunks*: each chunk is read and checked against its id.
+2. *Trees*: the live tree, the tombstone tree, snapshots and forks. Each node is checked against
+   its id and the rules of `core.tree`. Each entry is decoded and validated as if a peer had sent
+   it.
+3. *Files*: each file is read through its references, and its content hash and size are checked.
+4. *Records*: the database must be undamaged (`storage.store.tables`), the feed must have no gap
+   and end at the head, and all conflicts must be listed.
 
-Findings name the path where there is one. Without ``repair``, nothing is changed. With it, damaged
-chunks are quarantined, so that a client or peer can send them again, and chunks that are still in
-the packs are indexed again. No version is ever removed.
+A finding names the affected path, if there is one. Without ``repair``, nothing is changed. With
+``repair``, damaged chunks are quarantined so that a client or peer can upload them again, and
+chunks that are still in the packs are reindexed. No version is ever removed.
 
-Every byte of a file is read twice, as a chunk and as a part of the file; files that snapshots
-share with the current tree are not read again. Memory grows with the number of tree nodes (about 4
-bytes for each entry) and with the damage, not with the size of the files.
+Every byte of a file is read twice: as part of a chunk and as part of the file. Files that
+snapshots share with the current tree are not read again. Memory use grows with the number of tree
+nodes (about 4 bytes per entry) and with the amount of damage, but not with the size of the files.
 """
 
 from collections.abc import Iterator
@@ -61,7 +62,7 @@ MAX_FINDINGS = 10_000
 
 
 class Finding(msgspec.Struct, frozen=True):
-    """One problem."""
+    """A problem that verification found."""
 
     kind: str  # `file`, `entry`, `node`, `chunk`, `snapshot`, `feed`, `conflict` or `database`
     path: str | None  # the path that has the problem; None when it belongs to no path
@@ -81,13 +82,13 @@ class Verified:
     files: int = 0
     # The first `MAX_FINDINGS` problems, those of the current tree first.
     findings: list[Finding] = field(default_factory=list)
-    count: int = 0  # number of all problems; after a repair, of those that are left
+    count: int = 0  # total problems; after a repair, the remaining problems
     quarantined: int = 0  # number of damaged chunks that were quarantined
     recovered: int = 0  # number of chunks that were found again in the packs
-    # Names of trees (`snapshot monday`) that another node made and that are still incomplete here;
-    # peers have the rest.
+    # Names of trees (`snapshot monday`) that another node created and that are still incomplete on
+    # this node. Peers have the missing parts.
     awaited: list[str] = field(default_factory=list)
-    elsewhere: int = 0  # number of files whose content other nodes keep; it was not checked
+    elsewhere: int = 0  # number of unchecked files that other nodes store
 
     def add(self, kind: str, path: str | None, text: str, tree: str = CURRENT) -> None:
         """Add a problem."""
@@ -99,10 +100,10 @@ class Verified:
 def verify(
     repository: Repository, progress: Progress = quiet, *, repair: bool = False
 ) -> Verified:
-    """Check everything. Blocking; takes as long as reading all data twice.
+    """Verify the whole store. Blocking; takes as long as reading all data twice.
 
-    Nothing else may write to the repository. Raises `CorruptError` if the database itself cannot
-    be read any further.
+    Nothing else may write to the repository meanwhile. Raises `CorruptError` if the database
+    itself becomes unreadable.
     """
     with repository.view() as view:
         run = _Run(repository, view, progress)
@@ -122,7 +123,7 @@ class _Failed:
 
 
 class _Run:
-    """One verification."""
+    """The state of one verification run."""
 
     def __init__(self, repository: Repository, view: View, progress: Progress) -> None:
         self._repository = repository
@@ -138,7 +139,7 @@ class _Run:
         self._was_hidden = False
         self._were_whole = {*COMPLETE.all(repository), *LOST.all(repository)}
         self._absent: set[bytes] | None = None
-        """Missing parts of the tree being checked, if it may be incomplete; None if it may not."""
+        """Missing parts of the tree being checked, or None if that tree must be complete."""
         self.found = Verified()
 
     # Chunks
@@ -203,11 +204,11 @@ class _Run:
         self._check_unreferenced_nodes()
 
     def _may_be_absent(self, kept: KeptTree) -> bool:
-        """Whether another node made a tree, and it was never complete here."""
+        """Whether another node created a tree that has never been complete on this node."""
         return kept.node != self._view.head.node and kept.root.hex() not in self._were_whole
 
     def _walk(self, root: bytes, where: str) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the readable entries of a tree, without those in nodes that were read before."""
+        """Yield the readable entries of a tree, skipping nodes that were already read."""
         waiting = [TreePosition(root)]
         while waiting:
             place = waiting.pop()
@@ -244,7 +245,7 @@ class _Run:
             return None, error.message
 
     def _check_unreferenced_nodes(self) -> None:
-        """Check the nodes that belong to no tree against their ids; they may be garbage."""
+        """Verify the ids of the nodes that belong to no tree. These nodes may be garbage."""
         after = b""
         while names := self._store.node_names(after, _PAGE):
             after = names[-1]

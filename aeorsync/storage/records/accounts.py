@@ -1,11 +1,11 @@
-"""Stores API keys, their users and their login sessions, and changes them together.
+"""Stores API keys, users and login sessions, and changes them atomically.
 
     /.aeordb-system/api-keys/<key id>.json           `Accounts`
     /.aeordb-system/users/<user id>.json             `Users`
     /.aeordb-system/refresh/<half>-<chain>.json      `LoginSessions`
 
-The records are files in the system namespace, so they replicate to every node by the same code as
-all files. `core.auth.refresh_tokens` says how sessions are renewed and end.
+The records are files in the system namespace, so they replicate to every node like ordinary files.
+`core.auth.refresh_tokens` describes how login sessions are renewed and ended.
 """
 
 from collections.abc import Callable, Sequence
@@ -68,9 +68,9 @@ class Accounts:
         return self._keys.commit(lambda keys: keys.put(str(record.key_id), record))
 
     def find(self, text: str) -> KeyRecord | None:
-        """Return the record of an API key, also if it has expired or was revoked, or None.
+        """Return the record of an API key, even if it has expired or was revoked, or None.
 
-        Raises `UnauthorizedError` if the text does not have the form of a key.
+        Raises `UnauthorizedError` if the text is not a well-formed key.
         """
         key = ApiKey.parse(text)
         half = f"{key.half[:8]}-{key.half[8:12]}-{key.half[12:]}"
@@ -207,9 +207,9 @@ class Accounts:
         return self._keys.commit(operation, by)
 
     def reset_root(self, now_ms: int) -> tuple[str, int]:
-        """Revoke every root key and make a new one, in one commit; durable on return. Blocking.
+        """Revoke every root key and create a new one in one commit. Blocking; durable on return.
 
-        Returns the text of the new key, which is stored nowhere, and the number of revoked keys.
+        Returns the text of the new key, which is not stored, and the number of revoked keys.
         """
         text, record = new_root_key(now_ms)
 
@@ -227,7 +227,7 @@ class Accounts:
     def sweep(self, now_ms: int) -> "Future[tuple[int, int]]":
         """Delete expired login sessions, and keys that expired or were revoked `KEPT_MS` ago.
 
-        The future has the numbers of deleted login sessions and keys.
+        The future returns the numbers of deleted login sessions and keys.
         """
         over = [name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)]
         useless = [name for name, record in self._keys.all() if not record.usable(now_ms)]
@@ -331,7 +331,7 @@ def no_key() -> NotFoundError:
 
 
 def new_key(record: KeyRecord) -> tuple[str, KeyRecord]:
-    """Give a record an id and a digest; return the key's text, stored nowhere, and the record."""
+    """Generate a key for a record. Return its text, which is not stored, and the new record."""
     key_id = randomness.uuid()
     text = api_keys.make_key_text(key_id, randomness.token_bytes(32))
     digest = api_keys.digest(text).hex()
@@ -339,7 +339,7 @@ def new_key(record: KeyRecord) -> tuple[str, KeyRecord]:
 
 
 def new_root_key(now_ms: int, label: str = "root") -> tuple[str, KeyRecord]:
-    """Make a root key; see `new_key`."""
+    """Create a root key; see `new_key`."""
     record = KeyRecord(
         key_id=ROOT,
         key_hash="0" * 64,
@@ -358,7 +358,7 @@ class Users:
         self.records = RecordStore(repository, USER_SHAPE)
 
     def get(self, user_id: UUID) -> UserRecord | None:
-        """Return the record of a user, active or not; None when there is none, as for root."""
+        """Return an active or inactive user's record, or None if there is none. Root has none."""
         record = self.records.get(str(user_id))
         return record if record is not None and record.user_id == user_id else None
 
@@ -423,9 +423,9 @@ class LoginSessions:
     def begin(
         self, key_id: UUID, until_ms: int, *, in_browser: bool = False
     ) -> "Future[RefreshToken]":
-        """Begin a login session; if the key has too many, delete the one refreshed longest ago.
+        """Start a login session, evicting the least recently refreshed one at the session limit.
 
-        ``until_ms`` is when the key expires. The future has the first refresh token.
+        ``until_ms`` is the expiry time of the key. The future returns the first refresh token.
         """
         token = refresh_tokens.first_token(
             key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE)
@@ -444,10 +444,10 @@ class LoginSessions:
     def rotate(
         self, token: RefreshToken, following: RefreshToken, until_ms: int
     ) -> "Future[RefreshToken | None]":
-        """Exchange a refresh token for the next one; revoke the login session if it was reused.
+        """Exchange a refresh token for the next one, or revoke the session if it was reused.
 
-        For ``following`` see `core.auth.refresh_tokens.successor`; ``until_ms`` is when the key
-        expires. The future has the next token; None when the token is not valid.
+        For ``following``, see `core.auth.refresh_tokens.successor`. ``until_ms`` is the expiry
+        time of the key. The future returns the next token, or None if the token is invalid.
         """
 
         def operation(chains: RecordEditor[LoginSession]) -> RefreshToken | None:

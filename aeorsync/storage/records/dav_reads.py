@@ -2,16 +2,18 @@
 
     /.aeordb-system/webdav-reads/<owner, 32 hex>/<slot, 3 hex>
 
-Each key has a hash table of `SLOTS` slots. A slot holds its latest `SLOT_RECORDS` records, so the
-table has a fixed maximum size and old records are dropped.
+Each API key has a hash table of `SLOTS` slots. A slot holds its latest `SLOT_RECORDS` records, so
+the table has a fixed maximum size and old records are dropped.
 
-Records refer to paths and contents by digests that are made with the key's `Caller.secret`. So
-they confirm no guess to a peer behind a filter, in an export, or after a purge. A client that
-sends a token instead of its key has no such secret; its digests are made with the id of the key.
+Records refer to paths and contents by digests that are keyed with the API key's `Caller.secret`.
+The digests therefore cannot be used to confirm a guessed path or content on a filtered peer, in an
+export, or after a purge. A client that sends a token instead of its API key has no such secret, so
+its digests are keyed with the key id.
 
-A slot is the tombstone of a symlink whose target is the records, as MessagePack in base64. So it
-replicates, needs no chunks, leaves the root of the live tree unchanged, and expires like any
-deletion. Nodes may write a slot concurrently; readers then merge its versions.
+A slot is stored as the tombstone of a symlink whose target holds the records as base64-encoded
+MessagePack. A slot therefore replicates, needs no chunks, leaves the root of the live tree
+unchanged, and expires like any other tombstone. If nodes write a slot concurrently, readers merge
+its versions.
 """
 
 import threading
@@ -72,7 +74,7 @@ class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     file: bytes  # digest of the path
     program: bytes  # digest of the User-Agent
-    at_ms: int  # orders the records of a path; never lower than that of an earlier one
+    at_ms: int  # orders the records of a path; never decreases
     seen: Seen
     reread: Reread | None = None
     removed_ms: int = 0  # when the client deleted the file or moved it away; 0 if it did not
@@ -81,7 +83,7 @@ class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 ReadBatch: TypeAlias = dict[tuple[bytes, bytes], tuple[Read, ...]]
-"""Records by the owner of their table and the digest of their path."""
+"""Read records, indexed by table owner and path digest."""
 _decoder: Final = msgspec.msgpack.Decoder(list[Read])
 
 
@@ -91,7 +93,7 @@ def digest(secret: bytes, data: bytes) -> bytes:
 
 
 class ReadTable:
-    """The stored records of one key. `save` writes what `put` has changed."""
+    """The stored read records of one API key. `save` writes the changes made by `put`."""
 
     def __init__(self, entries: Entries, owner: bytes) -> None:
         self._entries = entries
@@ -112,7 +114,7 @@ class ReadTable:
             self._changed.add(number)
 
     def save(self, draft: Draft) -> None:
-        """Write the changed slots, without the oldest records of those that are full."""
+        """Write the changed slots, dropping the oldest records from any that are full."""
         for number in sorted(self._changed):
             reads = self._slots[number][-SLOT_RECORDS:]
             while len(text := b64encode(msgspec.msgpack.encode(reads))) > MAX_TARGET:

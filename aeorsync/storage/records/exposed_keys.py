@@ -36,13 +36,13 @@ _ROOT_KEY: Final = re.compile(rb"aeor_k_[0-9a-f]{16}_[0-9a-f]{64}")
 
 
 class ExposedKey(msgspec.Struct, frozen=True):
-    """A file with a key of a cluster.
+    """A stored file that contains a cluster key.
 
     Attributes:
-        path: Its path.
-        folder: The data folder that was uploaded with it; null if it lies alone.
-        is_valid: Whether the key opens this cluster now.
-        is_deleted: Whether it was deleted, and can still be restored.
+        path: The path of the file.
+        folder: The data folder that was uploaded with the file; null if the file is not in one.
+        is_valid: Whether the key currently grants access to this cluster.
+        is_deleted: Whether the file was deleted but can still be restored.
     """
 
     path: TreePath
@@ -63,7 +63,7 @@ _SEEN: Final = Note("exposed keys", "position", packed(_Position))
 
 
 class ExposedKeys:
-    """The exposed keys of one node. Blocking; one thread at a time calls `step`."""
+    """Tracks the exposed keys on one node. Blocking; only one thread at a time may call `step`."""
 
     def __init__(self, repository: PlainRepository, accounts: Accounts, key: SigningKey) -> None:
         self._repository = repository

@@ -62,7 +62,7 @@ class FollowedRecords(Generic[T]):
     def now(self) -> T:
         """Return the value derived from the records as of the last commit."""
         known_age, said = self._known
-        # The age is read first: a change made meanwhile is read by the next call.
+        # Read the age first, so that the next call picks up any concurrent change.
         if known_age != (age := self._age):
             try:
                 said = self._read()
@@ -100,7 +100,7 @@ def put_record(repository: PlainRepository, draft: Draft, path: TreePath, json: 
 
 
 def delete_record(draft: Draft, path: TreePath) -> None:
-    """Delete all versions of a record or of a change in a fork, if it is there."""
+    """Delete all versions of a record or of a change in a fork, if it exists."""
     sight = draft.live(path)
     if sight is not None:
         draft.write(path, state_of(sight.winner, deleted=True, base=b""))

@@ -1,12 +1,12 @@
-"""Reads and writes folders of JSON records in the system namespace: keys, users, login sessions.
+"""Reads and writes JSON records in the system namespace: API keys, users, login sessions.
 
     /.aeordb-system/api-keys/<uuid>.json
 
-Records replicate by the same code as all files, so two nodes may change one at the same time. Then
-`RecordSchema.join` makes one record of all versions, and not only of the winner: a permission that
-one node took away stays away, whatever the other node changed. If one version is a deletion, the
-record is deleted. Changes are made in the writer thread to the joined record, so a later change
-does not give back a permission either.
+Records replicate like ordinary files, so two nodes may change a record concurrently.
+`RecordSchema.join` then merges all versions, not only the winner, into one record. A permission
+that one node revoked stays revoked, regardless of what the other node changed. If any version is a
+deletion, the record is deleted. Changes are applied to the merged record in the writer thread, so
+a later change does not restore a revoked permission either.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -90,14 +90,15 @@ class RecordStore(Generic[R]):
     def commit(
         self, operation: Callable[["RecordEditor[R]"], T], by: Intent = OURS
     ) -> "Future[T]":
-        """Change records in one commit; the future is done when that is durable.
+        """Change records in one commit. The future completes when the commit is durable.
 
-        The operation must have no other effect, since the writer may run it again on a newer head.
+        The operation must have no side effects, because the writer may run it again on a newer
+        head.
         """
         return self.repository.commit(lambda draft: operation(self.edit(draft)), by)
 
     def edit(self, draft: Draft) -> "RecordEditor[R]":
-        """Return the records in a draft, to be changed; only the writer thread may call this."""
+        """Return an editor for the records in a draft. Only the writer thread may call this."""
         return RecordEditor(self, draft)
 
     def joined(self, entry: Entry | None) -> R | None:
@@ -122,7 +123,7 @@ class RecordStore(Generic[R]):
 
 @dataclass(frozen=True, slots=True)
 class RecordEditor(Generic[R]):
-    """The records in one draft."""
+    """Reads and changes the records of one folder in a draft."""
 
     _register: RecordStore[R]
     draft: Draft

@@ -1,16 +1,16 @@
-"""Stores which nodes belong to the cluster, and what each has acknowledged.
+"""Stores the members of the cluster and the acknowledgement of each member.
 
     /.aeordb-system/members/<node id>.json    {"node_id": 7} or {"node_id": 7, "removed": true}
     /.aeordb-system/acks/<node id>            msgpack `core.replication.knowledge.Ack`
 
-Both replicate by the same code as all files. Two nodes that add a member at once write the same
-record, so there is no conflict. A removal holds for ever. Only the node itself writes its
+Both kinds of record replicate like ordinary files. Two nodes that add a member concurrently write
+the same record, so there is no conflict. A removal is permanent. Each node writes only its own
 acknowledgement.
 
-A node that has left a cluster still has the records of its members. Before it gives them to
-another node, it marks them: ``{"node_id": 7, "left": true}``. They then count on no node. Unlike a
-removal this ends when the clusters meet again: a node that is one of them, or is linked to one,
-writes the plain records again.
+A node that has left a cluster still has the records of that cluster's members. Before it
+replicates them to another node, it marks them as ``{"node_id": 7, "left": true}``, and all nodes
+then ignore them. Unlike a removal, this mark is cleared when the clusters reconnect: a node that
+is one of the marked members, or has a peer connection to one, writes the unmarked records again.
 """
 
 import re
@@ -172,7 +172,7 @@ class Members:
         return {ack.node_id: ack for ack in read if ack is not None}
 
     def acknowledge(self, ack: Ack) -> None:
-        """Publish what this node knows to all members; durable on return."""
+        """Publish this node's acknowledgement to all members; durable on return."""
         content = self._repository.store_small(msgspec.msgpack.encode(ack))
         path, state = join(ACKS, str(ack.node_id)), FileState(content, "application/msgpack")
         self._repository.commit(lambda draft: put_file(draft, path, state)).result()

@@ -4,10 +4,9 @@
         {"name": "nas", "addresses": ["http://nas:6830"], "version": "0.1.0", "zone": "attic",
          "topology": "mesh"}
 
-Only the node itself writes its record: before it first exchanges something with another node, and
-when anything in it changes. The record replicates by the same code as all files, so every node
-knows the facts about all others, also about those that are away. Nodes of the first release have
-none.
+Each node writes only its own record. It does so before its first exchange with another node, and
+whenever the metadata changes. The record replicates like an ordinary file, so every node has the
+metadata of all other nodes, including offline nodes. Nodes of the first release have no record.
 """
 
 import re
@@ -40,7 +39,7 @@ class NodeFacts(msgspec.Struct, frozen=True, omit_defaults=True):
     """The metadata that a node publishes about itself."""
 
     name: str
-    addresses: tuple[str, ...] = ()  # base URLs at which others reach it, the best first
+    addresses: tuple[str, ...] = ()  # base URLs of the node, best first
     version: str = ""
     zone: str | None = None  # user-defined location; None if unset
     topology: Topology = Topology.EXPLICIT
@@ -104,9 +103,10 @@ class NodeFactsBook:
     """The metadata of all nodes that were ever known. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, own: NodeFacts | None = None) -> None:
-        """Read the facts from a repository, and follow its changes.
+        """Read the node metadata from a repository, and subscribe to its changes.
 
-        ``own`` is what this node's settings say; the rest is taken from its record.
+        ``own`` is the metadata from this node's settings. The remaining fields come from its
+        stored record.
         """
         self._repository = repository
         self._node_id = repository.head.node
@@ -115,8 +115,8 @@ class NodeFactsBook:
         )
         self._known: _CachedFacts | None = None
         self._reached: set[str] = set()
-        self.own = own  # the facts about this node; None if it says none
-        self.is_told = own is None  # whether the other nodes can know them
+        self.own = own  # this node's metadata; None if it publishes none
+        self.is_told = own is None  # whether `own` has been published
         if own is not None and (before := self._told.now().facts.get(self._node_id)):
             # A node that has already joined a mesh does not need to join again.
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
@@ -136,9 +136,10 @@ class NodeFactsBook:
         self.is_told = False
 
     def note_reached(self, address: str) -> None:
-        """Record an address at which another node has just reached this one.
+        """Record an address at which another node has just reached this node.
 
-        Of many addresses, those that were in use before this start are forgotten first.
+        If there are too many addresses, those not used since this process started are dropped
+        first.
         """
         own, address = self.own, next(iter(_addresses([address])), "")
         is_news = address and address not in self._reached and len(self._reached) < MAX_ADDRESSES
@@ -151,7 +152,7 @@ class NodeFactsBook:
             self.amend(addresses=_addresses((*used, address, *stale)))
 
     def all(self) -> Mapping[int, NodeFacts]:
-        """Return the facts by node id."""
+        """Return the metadata by node id."""
         return self._now().facts
 
     def names(self) -> Mapping[int, str]:
@@ -192,7 +193,7 @@ class NodeFactsBook:
         return _StoredFacts({node_id: fact for _, node_id, fact in found}, here)
 
     def _read(self, child: Child) -> tuple[int, int, NodeFacts] | None:
-        """Return when a record was first written, its node and the facts; None for others."""
+        """Return a record's creation time, node id and metadata, or None if it is invalid."""
         file = _FILE.match(name(child.path))
         if not file or child.version is None:
             return None

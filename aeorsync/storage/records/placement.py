@@ -29,7 +29,7 @@ from aeorsync.storage.tree.views import is_system_key
 _OWED: Final = Note("placement", "owed", RAW)
 """Local record that this node lacks content it should have fetched with an entry."""
 _WHOLE: Final = Note("placement", "whole", TEXT)
-"""Local record of a node that does not keep everything: `Placement.whole_as`."""
+"""Local record of `Placement.whole_as`, on a node that does not store all content."""
 _DIGITS: Final = 16
 _NOBODY: Final = frozenset[int]()
 Rule: TypeAlias = tuple[int | None, tuple[str, ...]]
@@ -41,8 +41,8 @@ EVERYWHERE: Final[Rule] = (None, ())
 class Share(NamedTuple):
     """A set of files that have the same holders."""
 
-    copies: int | None  # how many nodes keep them; None for all that may
-    zones: tuple[str, ...]  # zones of these nodes; empty for any
+    copies: int | None  # number of holders; None for all eligible nodes
+    zones: tuple[str, ...]  # zones of the holders; empty for any zone
     partition: int
 
 
@@ -115,7 +115,7 @@ class Placement:
     @property
     def owed(self) -> bytes | None:
         """A token for the last call of `owe`; None if no content is missing."""
-        if self._repository.store.is_shared:  # other processes call it, too
+        if self._repository.store.is_shared:  # other processes also call `owe`
             self._owed = _OWED.read(self._repository)
         return self._owed
 
@@ -154,9 +154,9 @@ class Placement:
         self.whole_as = text
 
     def share(self, key: bytes) -> Share | None:
-        """Return the share of the file with a tree key; None if all nodes keep it.
+        """Return the share of the file at a tree key, or None if all nodes store the file.
 
-        What is kept of the past of a path is in the same share.
+        The version history of a path belongs to the same share as the path.
         """
         if not self.is_limited:
             return None
@@ -233,7 +233,7 @@ class _Known:
     ) -> None:
         self._facts, self._failed, self._roles, self._sites = facts, failed, roles, sites
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
-        # The nodes that keep only what they hold; all others keep everything.
+        # The nodes that store only their assigned content. All other nodes store everything.
         self.bound = self.leaving.union(one.node_id for one in sites if one.removed_at is None)
         self._maps: dict[Rule, PlacementMap] = {}
 

@@ -86,7 +86,7 @@ class Policies:
 
     @property
     def latest(self) -> PolicyTable | None:
-        """All policies, if none has changed since they were last read; else None. Never blocks."""
+        """The cached policies, or None if any has changed since the last read. Never blocks."""
         return self._table.now() if self._table.is_fresh else None
 
     def at(self, path: TreePath) -> PathPolicy:
@@ -200,7 +200,7 @@ def _path(folder: TreePath) -> TreePath:
 
 
 def parse_policy(data: bytes) -> Policy:
-    """Return the policy in the bytes of a record."""
+    """Parse the policy in a record."""
     try:
         record = msgspec.json.decode(data, type=_Record)
     except UNREADABLE as error:

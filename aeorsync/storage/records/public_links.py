@@ -1,9 +1,10 @@
 """Finds public links by their secrets, updates them after moves, and counts their usage.
 
     /.aeordb-system/api-keys/<key id>.json                  the link: `core.auth.public_links`
-    /.aeordb-system/link-uses/<key id>-<node id>.json       what this node has seen of its use
+    /.aeordb-system/link-uses/<key id>-<node id>.json       the link's usage on that node
 
-Each node counts for itself and writes only its own records, so none is ever changed on two nodes.
+Each node counts usage separately and writes only its own usage records, so no usage record is ever
+changed on two nodes.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -40,7 +41,7 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
     handed_in: int = 0
     size: int = 0  # total size of the uploads in bytes
     folders: int = 0
-    last_used_at: int = 0  # when it was used last, in ms since the Unix epoch; 0 for never
+    last_used_at: int = 0  # time of last use, in ms since the Unix epoch; 0 if unused
 
     def __add__(self, other: "LinkUse") -> "LinkUse":
         return LinkUse(
@@ -53,7 +54,7 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_json(cls, body: bytes) -> Self:
-        """Return the record ``body`` holds."""
+        """Parse a usage record."""
         try:
             return msgspec.json.decode(body, type=cls)
         except UNREADABLE as error:
@@ -107,7 +108,7 @@ class PublicLinks:
         for record, link in self._links(keys, lambda path: path in arrived or _left(left, path)):
             move = _move_of(draft, link, left)
             if move is not None and _is_followed(move) and record.usable(draft.now_ms):
-                # If the path is too long for a rule, the link stays behind.
+                # If the new path is too long for a rule, the link keeps its old path.
                 with suppress(BadRequestError):
                     created = move.target_created
                     _change(keys, record, link, path=move.target, thing_created=created)
@@ -131,7 +132,7 @@ class PublicLinks:
     def _links(
         self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
     ) -> Iterator[tuple[KeyRecord, PublicLink]]:
-        """Yield the links to some paths, unless the draft has changed them."""
+        """Yield the links whose paths match ``is_wanted``, unless the draft has changed them."""
         for known in self._known.now().values():
             link = known.public_link
             if link is not None and is_wanted(TreePath(link.path)):
@@ -170,7 +171,7 @@ class PublicLinks:
 
 
 def _left(moves: Mapping[TreePath, Move], path: TreePath) -> Move | None:
-    """Return the move of a path, or of the nearest directory above it; ``moves`` is by source."""
+    """Return the move of a path or its nearest moved ancestor. ``moves`` is keyed by source."""
     return next((moves[one] for one in (path, *paths.ancestors(path)) if one in moves), None)
 
 
@@ -180,7 +181,7 @@ def _move_of(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> 
     move = _left(moves, path)
     if move is None or move.source == path:
         return move if move and move.source_created == link.thing_created else None
-    # A directory without an entry of its own goes with the one above it.
+    # A directory without its own entry moves with its parent.
     target = TreePath(move.target + path[len(move.source) :])
     is_bare = link.thing_created == 0 and draft.live(path) is draft.live(target) is None
     return Move(path, target, 0, 0) if is_bare else None
@@ -226,7 +227,7 @@ def check_link_limits(link: PublicLink, use: LinkUse) -> None:
 
 
 def is_withheld(view: View, shared: str, path: TreePath, version: Version | None) -> bool:
-    """Whether a link to ``shared`` leaves out a path: private folders and trash directories.
+    """Whether a link to ``shared`` hides a path. Private folders and trash are hidden.
 
     ``version`` is None for a directory without an entry.
     """

@@ -84,11 +84,11 @@ class Purge(msgspec.Struct, frozen=True):
     id: str
     path: TreePath
     seen: Mapping[int, int]  # the versions to erase at the path
-    written: Version  # the version of its record: who purged it, when and where
+    written: Version  # the record's version: who purged, when and on which node
     # The remaining work by node id; empty if the node is done. Nodes that have not reported are
     # absent.
     left: Mapping[int, str]
-    said_ms: Mapping[int, int]  # by node id, when it said so; milliseconds since the Unix epoch
+    said_ms: Mapping[int, int]  # report time by node id, in ms since the Unix epoch
     current: Current = None
 
 
@@ -96,19 +96,19 @@ class PurgeScope(msgspec.Struct, frozen=True):
     """Decides which paths a purge applies to on this node."""
 
     purge: Purge
-    view: View  # the present tree
+    view: View  # the current tree
     # Whether this node's peer connection filters let a path replicate from the purging node.
     passes: Callable[[TreePath], bool] = lambda _: True
 
     def is_filtered_out(self, key: bytes) -> bool:
-        """Whether a filter kept the purge from the path of a trace."""
+        """Whether a peer connection filter excludes the path of a trace from the purge."""
         path = path_in_fork(key) or from_key(key)
         return not (self.passes(path) or self._has_arrived(self.view.entry(to_key(path))))
 
     def is_untouched(self, key: bytes, entry: Entry) -> bool:
-        """Whether a trace belongs to a file that is here, and that the purge has not deleted.
+        """Whether a trace belongs to a local file that the purge has not deleted.
 
-        Either the deletion is still on its way, or the purging node never had the file.
+        Either the deletion has not replicated yet, or the purging node never had the file.
         """
         if self.purge.current is not None:
             return self._is_present(key, entry)
@@ -123,7 +123,7 @@ class PurgeScope(msgspec.Struct, frozen=True):
         return not (self.is_filtered_out(key) or self.is_untouched(key, entry))
 
     def _is_present(self, key: bytes, entry: Entry) -> bool:
-        """Whether the present tree still has a version of a trace, so that it is not old here."""
+        """Whether a version of a trace is still in the current tree, and thus not old here."""
         present = None if key.startswith(HISTORY_PREFIXES) else self.view.entry(key)
         if present is None or late_deletions(present):
             return False
@@ -151,7 +151,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
         purge_id, _, node = text.partition(".")
         if version.kind != Kind.FILE or version.content.size > _MAX_RECORD:
             continue
-        with suppress(AeorError):  # damaged here, or something else that a peer wrote
+        with suppress(AeorError):  # damaged locally, or invalid data from a peer
             data = b"".join(repository.read(version.content))
             if path is not None:
                 records.append((purge_id, path, *parse_purge(data), version))
@@ -247,7 +247,7 @@ def purges_of(
 def without_purged(
     purges: Sequence[Purge], key: bytes, entry: Entry, view: View | None = None
 ) -> Entry | None:
-    """Return an entry at a key without the versions that were purged; None if none is left."""
+    """Return an entry without its purged versions, or None if no version remains."""
     for one in purges_of(purges, key, entry, view):
         rest = (each for each in entry.versions if not is_seen(key, each, one.seen, one.current))
         entry = Entry(tuple(rest))
@@ -255,7 +255,7 @@ def without_purged(
 
 
 def parse_purge(data: bytes) -> tuple[Vector, Current]:
-    """Read a record that a peer may have written: the versions seen, and those that stay."""
+    """Parse an untrusted purge record into the versions seen and the versions to keep."""
     try:
         record = _RECORD.decode(data)
     except UNREADABLE as error:

@@ -46,7 +46,7 @@ class Revocations:
         return self._known.now()
 
     def add(self, serials: Iterable[int], by: Intent = OURS) -> None:
-        """Revoke certificates; durable on return. Revoking one again changes nothing."""
+        """Revoke certificates; durable on return. Already revoked certificates are skipped."""
         fresh = []
         for serial in dict.fromkeys(serials):
             record = msgspec.json.encode({"serial": format_serial(serial)})
@@ -70,10 +70,10 @@ class Revocations:
         return min((at for one, at in self.all().items() if revokes(one, serial)), default=None)
 
     def refuse(self, node_id: int, shown: int | None) -> None:
-        """Check that a node may take part, as far as its certificate decides that.
+        """Reject a node whose certificate was revoked.
 
-        ``shown`` is the serial of the certificate that it shows; None for the one it showed last.
-        Raises `RevokedError` if that was revoked.
+        ``shown`` is the serial of the certificate that the node presents, or None to use the one
+        it last presented. Raises `RevokedError` if that certificate was revoked.
         """
         if shown is None or Serial.of(shown).node_id != node_id:
             shown = self._shown.get(node_id, int(Serial(node_id, 0, 0)))

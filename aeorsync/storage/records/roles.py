@@ -35,8 +35,8 @@ _FILE: Final = re.compile(r"([1-9][0-9]{0,18})(\.given)?\.json\Z", re.ASCII)
 class RoleSettings(msgspec.Struct, frozen=True, omit_defaults=True):
     """The role settings from one source. A field is None if it is not set."""
 
-    replica_only: bool | None = None  # whether it only receives files
-    reject_local_writes: bool | None = None  # whether it refuses all changes of files by clients
+    replica_only: bool | None = None  # whether the node only receives files
+    reject_local_writes: bool | None = None  # whether the node rejects client writes
     # Whether the node is about to leave the cluster. Its own settings never set this field.
     leaving: bool | None = None
 
@@ -53,12 +53,12 @@ _BY_HASH: Final = {
 class Role(msgspec.Struct, frozen=True):
     """The effective role of a node."""
 
-    replica_only: bool = False  # whether it only receives files
-    reject_local_writes: bool = False  # whether it refuses all changes of files by clients
+    replica_only: bool = False  # whether the node only receives files
+    reject_local_writes: bool = False  # whether the node rejects client writes
     # Whether the node is about to leave the cluster. It then also rejects client writes, and other
     # nodes take over its content (`cluster.placement.leaving`).
     leaving: bool = False
-    given: tuple[str, ...] = ()  # names of the fields that the settings of the node decide
+    given: tuple[str, ...] = ()  # names of the fields set by the node's own settings
 
 
 PLAIN: Final = Role()
@@ -163,7 +163,7 @@ class Roles:
                 file = _FILE.match(name(child.path))
                 if file and (read := self._read(child.sight)):
                     (given if file[2] else said)[int(file[1])] = read
-        given[self._node_id] = self._given  # also before its record is written
+        given[self._node_id] = self._given  # applies even before the record is written
         nodes = sorted(said.keys() | given.keys())
         roles = {node: _role(said.get(node), given.get(node)) for node in nodes}
         return {node: role for node, role in roles.items() if role != PLAIN}

@@ -1,13 +1,13 @@
-"""Records what each replication cycle with each peer did, for 30 days, in ``ledger.sqlite3``.
+"""Records each replication cycle with each peer for 30 days, in ``ledger.sqlite3``.
 
     a cycle begins     `begin` adds a row with the status ``running``
     a cycle ends       `end` completes the row
-    the node starts    rows that are still ``running`` become ``failed``: the node had stopped
+    the node starts    rows that are still ``running`` become ``failed``, as the node had stopped
 
-A cycle waits for its row, but never fails because of this file. Rows survive the end of the
-process, but a power cut may lose the last ones. A file that cannot be read is renamed to
-``ledger.sqlite3.damaged``, and a new one is made; if that fails, too, rows are kept in memory, or
-dropped. The log says so once.
+A cycle waits for its row to be written, but never fails because of this file. Rows survive a
+process exit, but a power failure may lose the latest rows. An unreadable file is renamed to
+``ledger.sqlite3.damaged``, and a new file is created. If that also fails, rows are kept in memory
+or dropped. The problem is logged once.
 """
 
 import sqlite3
@@ -80,20 +80,20 @@ COMMIT;
 
 
 class CycleRow(msgspec.Struct, frozen=True):
-    """One cycle.
+    """One replication cycle with a peer.
 
     Attributes:
-        id: Names the row here; later cycles have greater ones.
-        peer: Node id of the peer.
-        address: Its base URL.
+        id: The id of the row on this node. Later cycles have greater ids.
+        peer: The node id of the peer.
+        address: The base URL of the peer.
         direction: ``pull`` or ``push``.
-        started_at: Milliseconds since the Unix epoch.
-        duration_ms: How long it took; None while it runs or when nobody knows.
-        files: Files that changed, deleted ones included.
-        skipped: Entries that were told of and known already.
-        bytes: Bytes of the chunks that were transferred, as they were sent.
+        started_at: The start time, in milliseconds since the Unix epoch.
+        duration_ms: The duration of the cycle; None while it runs or if unknown.
+        files: The number of files that changed, including deleted files.
+        skipped: The number of reported entries that were already known.
+        bytes: The size of the transferred chunks, as sent.
         status: ``running``, ``success``, ``partial`` or ``failed``.
-        error: What went wrong.
+        error: The error message, if any.
     """
 
     id: int
@@ -116,16 +116,16 @@ class CycleSums(msgspec.Struct, frozen=True):
     files: int = 0
     bytes: int = 0  # bytes of the chunks that were transferred, as they were sent
     busy_ms: int = 0  # duration of the cycles that transferred data
-    last_at: int = 0  # when the last one began, in milliseconds since the Unix epoch
+    last_at: int = 0  # start of the last cycle, in ms since the Unix epoch
 
 
 class SyncHistory:
     """The sync history of one node. Blocking and thread-safe; never raises disk errors."""
 
     def __init__(self, path: Path | None, now_ms: int = 0) -> None:
-        """Open the file, or make a new one.
+        """Open or create the file, and drop rows older than `KEEP_MS`.
 
-        Without a path, rows are kept in memory. Those older than `KEEP_MS` are dropped.
+        Without a path, rows are kept in memory.
         """
         self._path = path
         self._lock = threading.Lock()
@@ -135,7 +135,7 @@ class SyncHistory:
         self._tidy_at = now_ms + (_DAY_MS if is_tidy else 0)
 
     def begin(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
-        """Record that a cycle begins; return its row for `end`, 0 if it could not be written."""
+        """Record the start of a cycle. Return its row id for `end`, or 0 if the write failed."""
 
         def work(db: sqlite3.Connection) -> int:
             if now_ms >= self._tidy_at:
@@ -189,7 +189,8 @@ class SyncHistory:
     ) -> list[CycleRow]:
         """Return the newest rows that match all given filters, newest first.
 
-        ``changed`` leaves only cycles that changed files, ``before`` only rows with a smaller id.
+        ``changed`` selects only cycles that changed files. ``before`` selects only rows with a
+        smaller id.
         """
         wanted: dict[str, int | str | None] = {
             "peer = ?": peer,

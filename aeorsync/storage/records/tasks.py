@@ -36,7 +36,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     """A background task, which runs once. Times are milliseconds since the Unix epoch."""
 
     id: str
-    task_type: str  # the type of work, as `gc`
+    task_type: str  # the type of work, such as `gc`
     args: dict[str, Any] = {}
     status: Status = "pending"  # its status; see the top of this module
     created_at: int
@@ -61,7 +61,7 @@ class CronItem(msgspec.Struct, frozen=True, kw_only=True):
     """A schedule item, which adds a task at regular times."""
 
     id: str
-    task_type: str  # the type of work, as `gc`
+    task_type: str  # the type of work, such as `gc`
     schedule: str  # a cron expression, in UTC
     args: dict[str, Any] = {}
     enabled: bool = True
@@ -79,7 +79,7 @@ class TaskBook:
     """The tasks of one node. Blocking and not thread-safe."""
 
     def __init__(self, repository: PlainRepository, now_ms: int) -> None:
-        """Read all tasks; mark those as interrupted that were running when the node stopped."""
+        """Read all tasks. Tasks that were running when the node stopped become interrupted."""
         self._repository = repository
         self._tasks: dict[str, Task] = {}
         found = _TASKS.all(repository).values()

@@ -83,7 +83,7 @@ class PastReader:
     def _may_have_arrival(self, key: bytes) -> bool:
         """Whether the directory of a path has any arrival records."""
         directory = key.rpartition(b"\0")[0]
-        if not directory or directory != self._directory:  # in the root, each path has its own
+        if not directory or directory != self._directory:  # root paths have separate records
             found = self._records.first(record_key(key, (0, 0)))
             self._directory = directory
             self._has_arrivals = found is not None and found <= record_key(key, _LAST_DOT)

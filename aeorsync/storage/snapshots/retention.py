@@ -28,11 +28,11 @@ Months = Annotated[int, msgspec.Meta(ge=0, le=MAX_MONTHS)]
 
 
 class Retention(msgspec.Struct, frozen=True):
-    """How long snapshots are kept.
+    """How long snapshots are retained.
 
     Attributes:
-        auto_months: Calendar months that automatic ones stay; 0 for ever.
-        manual_months: The same of those that somebody made.
+        auto_months: Calendar months to retain automatic snapshots; 0 to retain them forever.
+        manual_months: Calendar months to retain manual snapshots; 0 to retain them forever.
     """
 
     auto_months: Months = 0
@@ -40,13 +40,13 @@ class Retention(msgspec.Struct, frozen=True):
 
 
 class Lifecycle(msgspec.Struct, frozen=True):
-    """What is kept how long.
+    """The cluster's rules for creating and retaining snapshots.
 
     Attributes:
-        snapshot_writes_enabled: Whether snapshots may be made.
-        snapshot_retention: How long they are kept.
-        snapshot_before_delete: Whether one is made before somebody deletes a file, once a minute
-            at most.
+        snapshot_writes_enabled: Whether snapshots may be created.
+        snapshot_retention: How long snapshots are retained.
+        snapshot_before_delete: Whether a snapshot is created before a file is deleted, at most
+            once a minute.
     """
 
     snapshot_writes_enabled: bool = True

@@ -4,9 +4,9 @@
     frame    = kind (u8) length (u32) payload check (16)
     check    = first 16 bytes of BLAKE3-256 over all of the file before it
 
-Each check covers everything before it. So the next check fails after a changed byte, and after a
-frame that was moved or left out. An archive without END is incomplete. Frames are those of
-`wire.framing`. Chunks come before the entries that need them, each once.
+Each checksum covers everything before it, so a changed byte or a moved or missing frame makes the
+next checksum fail. An archive without END is incomplete. Frames use the format of `wire.framing`.
+Each chunk appears once, before the entries that need it.
 """
 
 import contextlib
@@ -180,10 +180,10 @@ class ArchiveReader:
         self._file.close()
 
     def frames(self) -> Iterator[tuple[int, Frame]]:
-        """Yield all frames, each checked, with the offset of its payload.
+        """Yield each verified frame with the offset of its payload.
 
-        Raises `BadRequestError` if the file is no archive, incomplete, altered, or has a newer
-        format.
+        Raises `BadRequestError` if the file is not an archive, is incomplete or altered, or has a
+        newer format.
         """
         self._file.seek(0)
         running = blake3()
@@ -201,7 +201,7 @@ class ArchiveReader:
             if self._read_exactly(_CHECK, running) != expected:
                 raise self._altered()
             try:
-                # The check was right, so an unknown kind comes from a newer aeorsync.
+                # The checksum matched, so an unknown kind comes from a newer aeorsync.
                 first, kind = kind is None, Kind(number)
             except ValueError:
                 raise self._newer_format_error() from None
@@ -262,7 +262,7 @@ class Catalog:
         self._db.execute("BEGIN")
 
     def add(self, name: bytes, at: int = 0, length: int = 0) -> None:
-        """Add a chunk; if it has a position already, that stays."""
+        """Add a chunk. If the chunk was already added, its position is unchanged."""
         self._db.execute("INSERT OR IGNORE INTO chunks VALUES (?, ?, ?)", (name, at, length))
 
     def find(self, name: bytes) -> tuple[int, int] | None:

@@ -1,8 +1,8 @@
-"""Exports a tree into one archive; `storage.transfer.archive` describes its layout.
+"""Exports a tree to an archive. `storage.transfer.archive` describes the layout.
 
-An archive has the entries with all their versions, and each chunk they need once. With a *base* it
-is a patch: it has only the entries that differ from those of a snapshot, and only the chunks that
-no file of that snapshot has.
+An archive contains the entries with all their versions, and one copy of each chunk they need. An
+archive with a *base* snapshot is a patch. A patch contains only the entries that differ from the
+base, and only the chunks that no file in the base has.
 """
 
 from collections.abc import Callable, Collection, Generator, Iterator
@@ -76,13 +76,14 @@ def export(
     base: str | None = None,
     progress: Progress = quiet,
 ) -> Exported:
-    """Write the current tree, or that of a snapshot, to a new file; durable on return.
+    """Write the current tree or a snapshot's tree to a new file; durable on return.
 
-    ``snapshot`` is a name or id; None for the current tree and its tombstones. With ``base``, a
-    snapshot that the importing node has, it writes a patch to that.
+    ``snapshot`` is a name or id, or None for the current tree and its tombstones. If ``base`` is
+    given, the archive is a patch against that snapshot, which the importing node must have.
 
-    Nothing is written if the file exists (`ConflictError`), a file is damaged here
-    (`CorruptError`), the disk refuses or other nodes keep a file (`UnavailableError`).
+    Nothing is written if the file exists (`ConflictError`), if a stored file is damaged on this
+    node (`CorruptError`), or if the disk write fails or only other nodes store a file
+    (`UnavailableError`).
     """
     with closing(ArchiveWriter(path)) as writer, closing(Catalog()) as catalog:
         with repository.view() as view:
@@ -103,10 +104,10 @@ def stream(
 ) -> Generator[bytes, None, None]:
     """Yield the bytes of an archive; see `export` for the other arguments and errors. Blocking.
 
-    ``borrow`` is called with chunks that are not here: it may borrow them from other nodes.
+    ``borrow`` is called with chunks that this node lacks, and may fetch them from other nodes.
 
     Errors about the arguments are raised before the first bytes. If the client stops reading
-    early, its file has no end, so an import refuses it.
+    early, its file has no END frame, so an import rejects it.
     """
     with closing(Catalog()) as catalog, repository.view() as view:
         source = _Source(repository, view, catalog, quiet, borrow)
