@@ -209,15 +209,15 @@ class Purging:
         if self._repository.placement.is_limited:
             # Chunks that only recently became garbage on this node still count as touched.
             before = self._wall.now_ms() - GRACE_MS
-            spared = [
+            deferred = [
                 purge
                 for purge in due
                 if purge.left.get(self._node) != BYTES_DEFERRED
                 or purge.said_ms[self._node] >= before
             ]
-            for purge in spared:
+            for purge in deferred:
                 self._report_status(purge, BYTES_DEFERRED)
-            if spared:
+            if deferred:
                 return False
         for purge in due:
             # This is also the first commit that needs none of the tree nodes with the purged
