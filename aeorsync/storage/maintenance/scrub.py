@@ -52,9 +52,9 @@ def scrub(
     total = repository.store.sizes().chunks
     after = BEFORE_ALL
     # A chunk moved to another pack meanwhile was checked by `storage.store.compaction`.
-    while places := repository.store.places(after, _PLACES):
-        after = places[-1]
-        for _, _, name, stored in places:
+    while locations := repository.store.places(after, _PLACES):
+        after = locations[-1]
+        for _, _, name, stored in locations:
             check()
             try:
                 repository.plain_chunk(name)
