@@ -147,10 +147,10 @@ class _Run:
     def check_chunks(self) -> None:
         """Check every chunk against its id."""
         total, after = self._store.sizes().chunks, BEFORE_ALL
-        while places := self._store.places(after, _PLACES):
-            after = places[-1]
-            for start in range(0, len(places), _PEEK):
-                some = places[start : start + _PEEK]
+        while locations := self._store.places(after, _PLACES):
+            after = locations[-1]
+            for start in range(0, len(locations), _PEEK):
+                some = locations[start : start + _PEEK]
                 names = [name for _, _, name, _ in some]
                 sound = {chunk.id for chunk in self._store.peek(names) if is_sound(chunk)}
                 self._damaged.update(name for name in names if name not in sound)
@@ -211,21 +211,21 @@ class _Run:
         """Yield the readable entries of a tree, skipping nodes that were already read."""
         waiting = [TreePosition(root)]
         while waiting:
-            place = waiting.pop()
-            if place.name in self._seen or self._is_awaited(place.name):
+            position = waiting.pop()
+            if position.name in self._seen or self._is_awaited(position.name):
                 continue
-            self._seen.add(place.name)
-            node, problem = self._node(place.name)
+            self._seen.add(position.name)
+            node, problem = self._node(position.name)
             if node is not None:
-                problem = node_problem(place, node)
+                problem = node_problem(position, node)
             if problem is not None or node is None:
-                path = None if place.last is None else format_tree_key(place.last)
-                self.found.add("node", path, f"{_describe_range(place)}: {problem}", where)
+                path = None if position.last is None else format_tree_key(position.last)
+                self.found.add("node", path, f"{_describe_range(position)}: {problem}", where)
             if node is None:
                 continue
             if node.level:
                 # The children of a node that breaks a rule are checked, too.
-                waiting += reversed(children(place, node))
+                waiting += reversed(children(position, node))
             else:
                 yield from zip(node.keys, node.values, strict=True)
 
