@@ -229,18 +229,18 @@ class Accounts:
 
         The future returns the numbers of deleted login sessions and keys.
         """
-        over = [name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)]
-        useless = [name for name, record in self._keys.all() if not record.usable(now_ms)]
+        expired_sessions = [name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)]
+        unusable_keys = [name for name, record in self._keys.all() if not record.usable(now_ms)]
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
-            idle = [name for name in useless if _is_idle(keys, name, now_ms)]
+            idle = [name for name in unusable_keys if _is_idle(keys, name, now_ms)]
             if idle:
                 idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
             for name in idle:
                 keys.remove(name)
             self.public_links.forget(keys.draft, idle)
             chains = self.chains.records.edit(keys.draft)
-            ended = [name for name in over if _is_expired(chains.get(name), now_ms)]
+            ended = [name for name in expired_sessions if _is_expired(chains.get(name), now_ms)]
             for name in ended:
                 chains.remove(name)
             return len(ended), len(idle)
