@@ -61,16 +61,16 @@ class FollowedRecords(Generic[T]):
 
     def now(self) -> T:
         """Return the value derived from the records as of the last commit."""
-        known_age, said = self._known
+        known_age, value = self._known
         # Read the age first, so that the next call picks up any concurrent change.
         if known_age != (age := self._age):
             try:
-                said = self._read()
+                value = self._read()
             except CorruptError:
                 # Repairing the tree requires peer connections, which depend on these records.
-                return said
-            self._known = (age, said)
-        return said
+                return value
+            self._known = (age, value)
+        return value
 
     def _notice(self, _: list[Change]) -> None:
         self._age += 1
