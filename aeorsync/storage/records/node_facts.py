@@ -142,8 +142,8 @@ class NodeFactsBook:
         first.
         """
         own, address = self.own, next(iter(_addresses([address])), "")
-        is_news = address and address not in self._reached and len(self._reached) < MAX_ADDRESSES
-        if own is None or not is_news:
+        is_new = address and address not in self._reached and len(self._reached) < MAX_ADDRESSES
+        if own is None or not is_new:
             return
         self._reached.add(address)
         if address not in own.addresses:
@@ -176,11 +176,11 @@ class NodeFactsBook:
 
     def _now(self) -> _CachedFacts:
         """Return the metadata of all nodes, including this node's unpublished changes."""
-        told, own, known = self._told.now(), self.own, self._known
-        if known is None or known.told is not told or known.own is not own:
-            facts = dict(told.facts) if own is None else {**told.facts, self._node_id: own}
-            names = _names(facts, told.members | {self._node_id})
-            self._known = known = _CachedFacts(told, own, facts, names)
+        stored, own, known = self._told.now(), self.own, self._known
+        if known is None or known.told is not stored or known.own is not own:
+            facts = dict(stored.facts) if own is None else {**stored.facts, self._node_id: own}
+            names = _names(facts, stored.members | {self._node_id})
+            self._known = known = _CachedFacts(stored, own, facts, names)
         return known
 
     def _read_all(self) -> _StoredFacts:
