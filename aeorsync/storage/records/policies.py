@@ -161,8 +161,8 @@ class Policies:
                 self._put(draft, msgspec.structs.replace(policy, writers=writers))
 
     def _put(self, draft: Draft, policy: Policy) -> None:
-        said = msgspec.structs.asdict(policy)
-        record = _Record(to_glob(said.pop("folder")), **said)
+        fields = msgspec.structs.asdict(policy)
+        record = _Record(to_glob(fields.pop("folder")), **fields)
         put_record(self._repository, draft, _path(policy.folder), msgspec.json.encode(record))
 
     def _read_all(self) -> PolicyTable:
