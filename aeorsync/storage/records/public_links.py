@@ -113,7 +113,7 @@ class PublicLinks:
                     created = move.target_created
                     _change(keys, record, link, path=move.target, thing_created=created)
                     followed += 1
-            elif (came := arrived.get(TreePath(link.path))) and _is_impostor(draft, link, came):
+            elif (arrival := arrived.get(TreePath(link.path))) and _is_impostor(draft, link, arrival):
                 _change(keys, record, link, thing_created=GONE)
         return followed
 
