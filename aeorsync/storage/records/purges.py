@@ -141,8 +141,8 @@ class PurgeScope(msgspec.Struct, frozen=True):
 def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
     """Return all purges that are readable on this node, newest first."""
     records: list[tuple[str, TreePath, Vector, Current, Version]] = []
-    left: dict[str, dict[int, str]] = {}
-    said: dict[str, dict[int, int]] = {}
+    remaining_work: dict[str, dict[int, str]] = {}
+    reported_ms: dict[str, dict[int, int]] = {}
     own = _SAID.all(repository)
     for key, entry in view.walk(PURGES, system=True):
         version = visible_versions(decode_entry(entry)).winner
@@ -159,10 +159,10 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
                 text = data[:_MAX_TEXT].decode("utf-8", "replace")
                 if int(node) == view.head.node and own.get(purge_id) != version.id:
                     text = _PUT_BACK
-                left.setdefault(purge_id, {})[int(node)] = text
-                said.setdefault(purge_id, {})[int(node)] = version.updated
+                remaining_work.setdefault(purge_id, {})[int(node)] = text
+                reported_ms.setdefault(purge_id, {})[int(node)] = version.updated
     found = [
-        Purge(one, path, dict(seen), version, left.get(one, {}), said.get(one, {}), current)
+        Purge(one, path, dict(seen), version, remaining_work.get(one, {}), reported_ms.get(one, {}), current)
         for one, path, seen, current, version in records
     ]
     return sorted(found, key=lambda one: (-one.written.stamp, one.id))
@@ -201,9 +201,9 @@ def purge_and_record(
     if len(data) > _MAX_RECORD:
         raise TooLargeError(f"{path} has too many files; nothing was removed. Purge it in parts")
     content = repository.store_small(data)
-    place = TreePath(join(PURGES, purge_id) + path)
+    record_path = TreePath(join(PURGES, purge_id) + path)
     # Parent folders would be separate records, which could reveal more than a filter allows.
-    put_file(draft, place, FileState(content, "application/msgpack"), has_folder=True)
+    put_file(draft, record_path, FileState(content, "application/msgpack"), has_folder=True)
 
 
 def changed_since(path: TreePath) -> PreconditionError:
