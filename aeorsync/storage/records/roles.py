@@ -156,16 +156,16 @@ class Roles:
         put_record(self._repository, draft, path, msgspec.json.encode(said))
 
     def _read_all(self) -> Mapping[int, Role]:
-        said: dict[int, RoleSettings] = {}
+        from_cluster: dict[int, RoleSettings] = {}
         given: dict[int, RoleSettings] = {}
         with self._repository.view() as view:
             for child in view.children(ROLES, system=True):
                 file = _FILE.match(name(child.path))
                 if file and (read := self._read(child.sight)):
-                    (given if file[2] else said)[int(file[1])] = read
+                    (given if file[2] else from_cluster)[int(file[1])] = read
         given[self._node_id] = self._given  # applies even before the record is written
-        nodes = sorted(said.keys() | given.keys())
-        roles = {node: _role(said.get(node), given.get(node)) for node in nodes}
+        nodes = sorted(from_cluster.keys() | given.keys())
+        roles = {node: _role(from_cluster.get(node), given.get(node)) for node in nodes}
         return {node: role for node, role in roles.items() if role != PLAIN}
 
     def _read(self, sight: Visible | None) -> RoleSettings | None:
@@ -195,8 +195,8 @@ def _path(node_id: int, *, is_given: bool = False) -> TreePath:
 def _role(said: RoleSettings | None, given: RoleSettings | None) -> Role:
     said, given = said or NO_ROLE_SETTINGS, given or NO_ROLE_SETTINGS
     decided = [one for one in RoleSettings.__struct_fields__ if getattr(given, one) is not None]
-    facts = {
+    values = {
         one: getattr(given if one in decided else said, one)
         for one in RoleSettings.__struct_fields__
     }
-    return Role(**{one: bool(value) for one, value in facts.items()}, given=tuple(decided))
+    return Role(**{one: bool(value) for one, value in values.items()}, given=tuple(decided))
