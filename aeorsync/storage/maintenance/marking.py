@@ -28,7 +28,7 @@ from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked
 
 ALL: Final = KeepsAll()
-_BITS_EACH = 16
+_BITS_PER_ID = 16
 _MIN_BITS = 1 << 16
 _words = struct.Struct(">4Q").unpack
 _sixteen = struct.Struct(">16Q").unpack
@@ -197,7 +197,7 @@ class BloomFilter:
         """
         self._words = _more_words if is_fine else _words
         # With an odd size, the salt changes every remainder.
-        self._size = max(_MIN_BITS, expected * _BITS_EACH) * (4 if is_fine else 1) | 1
+        self._size = max(_MIN_BITS, expected * _BITS_PER_ID) * (4 if is_fine else 1) | 1
         self._bits = bytearray(self._size // 8 + 1)
         self._salt = salt
 
