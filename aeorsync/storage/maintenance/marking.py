@@ -30,7 +30,7 @@ from aeorsync.storage.tree.views import checked
 ALL: Final = KeepsAll()
 _BITS_PER_ID = 16
 _MIN_BITS = 1 << 16
-_words = struct.Struct(">4Q").unpack
+_unpack_4_words = struct.Struct(">4Q").unpack
 _sixteen = struct.Struct(">16Q").unpack
 
 
@@ -195,7 +195,7 @@ class BloomFilter:
         determines which ids are false positives. With ``is_fine``, the filter uses four times the
         memory and has a false positive rate of one in 30 billion.
         """
-        self._words = _more_words if is_fine else _words
+        self._words = _more_words if is_fine else _unpack_4_words
         # With an odd size, the salt changes every remainder.
         self._size = max(_MIN_BITS, expected * _BITS_PER_ID) * (4 if is_fine else 1) | 1
         self._bits = bytearray(self._size // 8 + 1)
