@@ -31,7 +31,7 @@ ALL: Final = KeepsAll()
 _BITS_PER_ID = 16
 _MIN_BITS = 1 << 16
 _unpack_4_words = struct.Struct(">4Q").unpack
-_sixteen = struct.Struct(">16Q").unpack
+_unpack_16_words = struct.Struct(">16Q").unpack
 
 
 class Marking:
@@ -219,4 +219,4 @@ class BloomFilter:
 
 
 def _more_words(name: bytes) -> tuple[int, ...]:
-    return _sixteen(blake3(name).digest(128))
+    return _unpack_16_words(blake3(name).digest(128))
