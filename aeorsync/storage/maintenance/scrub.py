@@ -22,7 +22,7 @@ from aeorsync.storage.store.base import BEFORE_ALL
 
 MAX_FILES = 1000
 _STEP = 500
-_PLACES = 100_000
+_LOCATIONS_PER_PAGE = 100_000
 
 
 @dataclass(slots=True)
@@ -52,7 +52,7 @@ def scrub(
     total = repository.store.sizes().chunks
     after = BEFORE_ALL
     # A chunk moved to another pack meanwhile was checked by `storage.store.compaction`.
-    while locations := repository.store.places(after, _PLACES):
+    while locations := repository.store.places(after, _LOCATIONS_PER_PAGE):
         after = locations[-1]
         for _, _, name, stored in locations:
             check()
