@@ -106,7 +106,7 @@ def verify(
     itself becomes unreadable.
     """
     with repository.view() as view:
-        run = _Run(repository, view, progress)
+        run = _VerificationRun(repository, view, progress)
         run.check_chunks()
         run.check_trees()
         run.check_records(repair=repair)
@@ -122,7 +122,7 @@ class _Failed:
     tree: str
 
 
-class _Run:
+class _VerificationRun:
     """The state of one verification run."""
 
     def __init__(self, repository: Repository, view: View, progress: Progress) -> None:
