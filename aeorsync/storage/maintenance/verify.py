@@ -114,7 +114,7 @@ def verify(
 
 
 @dataclass(frozen=True, slots=True)
-class _Failed:
+class _UnreadableFile:
     """A file that could not be read completely."""
 
     path: str
@@ -133,7 +133,7 @@ class _VerificationRun:
         self._reader = FileReader(PeekingSource(self._store))
         self._cache = NodeCache(self._store)
         self._damaged: set[bytes] = set()
-        self._failed: list[_Failed] = []
+        self._failed: list[_UnreadableFile] = []
         self._seen: set[bytes] = {EMPTY}
         self._conflicts: set[bytes] = set()
         self._was_hidden = False
@@ -300,7 +300,7 @@ class _VerificationRun:
         elif version.deleted:
             # The chunks of a deleted file may be missing, but must not be damaged.
             if self._damaged and not self._damaged.isdisjoint(self._needed(content)):
-                self._failed.append(_Failed(path, content, where))
+                self._failed.append(_UnreadableFile(path, content, where))
         elif version.kind == Kind.FILE:
             self._check_file(path, content, where, may_lack=may_lack)
 
@@ -312,7 +312,7 @@ class _VerificationRun:
         if may_lack and self._is_elsewhere(content):
             self.found.elsewhere += 1
         elif self._absent is None or not self._damaged.isdisjoint(self._needed(content)):
-            self._failed.append(_Failed(path, content, where))
+            self._failed.append(_UnreadableFile(path, content, where))
         else:
             self._absent.add(content.hash)
 
