@@ -53,7 +53,7 @@ from aeorsync.storage.tree.snapshot_records import SNAPSHOTS
 from aeorsync.storage.tree.views import NodeCache, View
 
 _PAGE = 1000
-_PLACES = 100_000
+_LOCATIONS_PER_PAGE = 100_000
 _PEEK = 16
 CURRENT = "current"
 DELETED = "deleted"
@@ -147,7 +147,7 @@ class _VerificationRun:
     def check_chunks(self) -> None:
         """Check every chunk against its id."""
         total, after = self._store.sizes().chunks, BEFORE_ALL
-        while locations := self._store.places(after, _PLACES):
+        while locations := self._store.places(after, _LOCATIONS_PER_PAGE):
             after = locations[-1]
             for start in range(0, len(locations), _PEEK):
                 some = locations[start : start + _PEEK]
