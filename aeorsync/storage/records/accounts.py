@@ -30,8 +30,8 @@ from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, Re
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_store
 
-SHAPE = RecordSchema("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
-KEYS = SHAPE.path
+KEY_SCHEMA = RecordSchema("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
+KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
 
@@ -57,7 +57,7 @@ class Accounts:
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """``given`` are the keys of the identity file, valid on this node only."""
-        self._keys = RecordStore(repository, SHAPE)
+        self._keys = RecordStore(repository, KEY_SCHEMA)
         self._given = given
         self.users = Users(repository)
         self.chains = LoginSessions(repository)  # login sessions started with these keys
