@@ -43,8 +43,8 @@ DAY_MS = 86_400_000
 KEPT_MS = 90 * DAY_MS
 """How long an expired or revoked key is still listed."""
 
-USER_SHAPE = RecordSchema("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
-USERS = USER_SHAPE.path
+USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
+USERS = USER_SCHEMA.path
 SESSION_SHAPE = RecordSchema(
     "refresh", LoginSession.from_json, refresh_tokens.join_records, refresh_tokens.MAX_RECORD
 )
@@ -355,7 +355,7 @@ class Users:
     """The users of the cluster. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        self.records = RecordStore(repository, USER_SHAPE)
+        self.records = RecordStore(repository, USER_SCHEMA)
 
     def get(self, user_id: UUID) -> UserRecord | None:
         """Return an active or inactive user's record, or None if there is none. Root has none."""

@@ -14,7 +14,7 @@ from aeorsync.storage.records import json_records
 from aeorsync.storage.records.accounts import (
     KEPT_MS,
     SESSION_SHAPE,
-    USER_SHAPE,
+    USER_SCHEMA,
     Accounts,
     new_root_key,
 )
@@ -218,7 +218,7 @@ def test_keys_that_begin_alike_keep_their_own_chains(a: Peer) -> None:
     assert [a.rotate(token) is None for token in tokens] == [True, False]
 
 
-@pytest.mark.parametrize("shape", [USER_SHAPE, SESSION_SHAPE])
+@pytest.mark.parametrize("shape", [USER_SCHEMA, SESSION_SHAPE])
 def test_what_is_no_record_is_as_if_it_were_not_there(
     node: Repository, shape: json_records.RecordSchema
 ) -> None:
@@ -231,7 +231,7 @@ def test_what_is_no_record_is_as_if_it_were_not_there(
 
 
 def test_a_folder_among_the_records_is_left_out(a: Peer, user: UserRecord) -> None:
-    put_record(a.node, f"{USER_SHAPE.path}/folder/x.json", b"{}")
+    put_record(a.node, f"{USER_SCHEMA.path}/folder/x.json", b"{}")
     assert [one.user_id for one in a.users.all()] == [user.user_id]
     with pytest.raises(ConflictError):
         a.users.add(ada()).result(30)
