@@ -45,7 +45,7 @@ KEPT_MS = 90 * DAY_MS
 
 USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.join_records, users.MAX_RECORD)
 USERS = USER_SCHEMA.path
-SESSION_SHAPE = RecordSchema(
+SESSION_SCHEMA = RecordSchema(
     "refresh", LoginSession.from_json, refresh_tokens.join_records, refresh_tokens.MAX_RECORD
 )
 SESSION_KEPT_MS = DAY_MS
@@ -414,7 +414,7 @@ class LoginSessions:
     """The login sessions of the cluster. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:
-        self.records = RecordStore(repository, SESSION_SHAPE)
+        self.records = RecordStore(repository, SESSION_SCHEMA)
 
     def get(self, token: RefreshToken) -> LoginSession | None:
         """Return the login session that a token names, or None; the token may be invalid."""

@@ -13,7 +13,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.records import json_records
 from aeorsync.storage.records.accounts import (
     KEPT_MS,
-    SESSION_SHAPE,
+    SESSION_SCHEMA,
     USER_SCHEMA,
     Accounts,
     new_root_key,
@@ -218,7 +218,7 @@ def test_keys_that_begin_alike_keep_their_own_chains(a: Peer) -> None:
     assert [a.rotate(token) is None for token in tokens] == [True, False]
 
 
-@pytest.mark.parametrize("shape", [USER_SCHEMA, SESSION_SHAPE])
+@pytest.mark.parametrize("shape", [USER_SCHEMA, SESSION_SCHEMA])
 def test_what_is_no_record_is_as_if_it_were_not_there(
     node: Repository, shape: json_records.RecordSchema
 ) -> None:
