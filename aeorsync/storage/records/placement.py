@@ -67,7 +67,7 @@ class Placement:
         # skipped.
         self.whole_as = _WHOLE.read(repository) or ""
         self._parted: tuple[object, object] = (None, None)
-        self._known: _Known | None = None
+        self._known: _PlacementCache | None = None
 
     @property
     def is_limited(self) -> bool:
@@ -86,7 +86,7 @@ class Placement:
             self._mark_partial(known)
         return is_ours
 
-    def _mark_partial(self, known: "_Known") -> None:
+    def _mark_partial(self, known: "_PlacementCache") -> None:
         """Record, once per placement, that content may be skipped from now on.
 
         The placement may change back, and assign all content to this node, before the next check.
@@ -208,7 +208,7 @@ class Placement:
         known = self._now()
         return known.compute_map(rule, without) if without else known.map(rule)
 
-    def _now(self) -> "_Known":
+    def _now(self) -> "_PlacementCache":
         facts, failed, roles, known = self._facts.all(), self.failed, self.roles.all(), self._known
         if known is None or not known.matches_inputs(facts, failed, roles):
             members = self._members.all().values()
@@ -217,11 +217,11 @@ class Placement:
                 for one in members
                 if one.node_id in facts and facts[one.node_id].topology is Topology.MESH
             ]
-            self._known = known = _Known(facts, failed, roles, sites)
+            self._known = known = _PlacementCache(facts, failed, roles, sites)
         return known
 
 
-class _Known:
+class _PlacementCache:
     """A cache of the placement maps computed from one set of records."""
 
     def __init__(
