@@ -31,7 +31,7 @@ _OWED: Final = Note("placement", "owed", RAW)
 _WHOLE: Final = Note("placement", "whole", TEXT)
 """Local record of `Placement.whole_as`, on a node that does not store all content."""
 _DIGITS: Final = 16
-_NOBODY: Final = frozenset[int]()
+_NO_NODES: Final = frozenset[int]()
 Rule: TypeAlias = tuple[int | None, tuple[str, ...]]
 """A folder's number of copies (None for all nodes) and its zones (empty for any zone)."""
 EVERYWHERE: Final[Rule] = (None, ())
@@ -57,7 +57,7 @@ class Placement:
         self._facts = NodeFactsBook(repository)
         self.roles = Roles(repository)
         # Nodes that have been offline for so long that other nodes now store their copies.
-        self.failed = _NOBODY
+        self.failed = _NO_NODES
         self._owed = _OWED.read(repository)
         self.has_lost = MISSING.read(repository) is not None  # see `Keeping`
         if self.has_lost:
@@ -203,7 +203,7 @@ class Placement:
         """The nodes that are leaving."""
         return self._now().leaving
 
-    def map(self, rule: Rule, without: AbstractSet[int] = _NOBODY) -> PlacementMap:
+    def map(self, rule: Rule, without: AbstractSet[int] = _NO_NODES) -> PlacementMap:
         """Return the placement map for a rule, optionally excluding some nodes."""
         known = self._now()
         return known.compute_map(rule, without) if without else known.map(rule)
@@ -246,7 +246,7 @@ class _PlacementCache:
     def map(self, rule: Rule) -> PlacementMap:
         """Return the cached placement map for a rule."""
         if rule not in self._maps:
-            self._maps[rule] = self.compute_map(rule, _NOBODY)
+            self._maps[rule] = self.compute_map(rule, _NO_NODES)
         return self._maps[rule]
 
     def compute_map(self, rule: Rule, without: AbstractSet[int]) -> PlacementMap:
