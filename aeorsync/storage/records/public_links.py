@@ -105,7 +105,7 @@ class PublicLinks:
             return 0
         left, arrived = {one.source: one for one in moves}, {one.target: one for one in moves}
         keys, followed = self._keys.edit(draft), 0
-        for record, link in self._links(keys, lambda path: path in arrived or _left(left, path)):
+        for record, link in self._links(keys, lambda path: path in arrived or _find_covering_move(left, path)):
             move = _move_of(draft, link, left)
             if move is not None and _is_followed(move) and record.usable(draft.now_ms):
                 # If the new path is too long for a rule, the link keeps its old path.
@@ -170,7 +170,7 @@ class PublicLinks:
                 uses.remove(name)
 
 
-def _left(moves: Mapping[TreePath, Move], path: TreePath) -> Move | None:
+def _find_covering_move(moves: Mapping[TreePath, Move], path: TreePath) -> Move | None:
     """Return the move of a path or its nearest moved ancestor. ``moves`` is keyed by source."""
     return next((moves[one] for one in (path, *paths.ancestors(path)) if one in moves), None)
 
@@ -178,7 +178,7 @@ def _left(moves: Mapping[TreePath, Move], path: TreePath) -> Move | None:
 def _move_of(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> Move | None:
     """Return the move of a link's target; None if it did not move or was already gone."""
     path = TreePath(link.path)
-    move = _left(moves, path)
+    move = _find_covering_move(moves, path)
     if move is None or move.source == path:
         return move if move and move.source_created == link.thing_created else None
     # A directory without its own entry moves with its parent.
