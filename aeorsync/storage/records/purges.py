@@ -63,7 +63,7 @@ from aeorsync.storage.tree.views import View
 _MAX_RECORD: Final = 1 << 23
 _MAX_TEXT: Final = 1000
 _DIGITS: Final = 32
-_SAID: Final = Notes("purges", TEXT)
+_OWN_STATUS_VERSIONS: Final = Notes("purges", TEXT)
 """Maps a purge id to the id of the last status version that this database wrote."""
 _PUT_BACK: Final = "its data may be from before that, so it looks again"
 
@@ -143,7 +143,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
     records: list[tuple[str, TreePath, Vector, Current, Version]] = []
     remaining_work: dict[str, dict[int, str]] = {}
     reported_ms: dict[str, dict[int, int]] = {}
-    own = _SAID.all(repository)
+    own = _OWN_STATUS_VERSIONS.all(repository)
     for key, entry in view.walk(PURGES, system=True):
         version = visible_versions(decode_entry(entry)).winner
         path = path_in_purge(key)
@@ -222,7 +222,7 @@ def report_purge_status(repository: PlainRepository, one: Purge, text: str) -> N
         state = FileState(content, "text/plain")
         return put_file(draft, path, state, Conditions(states_again=True))
 
-    _SAID.at(one.id).write(repository, repository.commit(operation).result().id)
+    _OWN_STATUS_VERSIONS.at(one.id).write(repository, repository.commit(operation).result().id)
 
 
 def purges_of(
