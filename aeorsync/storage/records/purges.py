@@ -65,7 +65,7 @@ _MAX_TEXT: Final = 1000
 _DIGITS: Final = 32
 _OWN_STATUS_VERSIONS: Final = Notes("purges", TEXT)
 """Maps a purge id to the id of the last status version that this database wrote."""
-_PUT_BACK: Final = "its data may be from before that, so it looks again"
+_RESTORED_STATUS: Final = "its data may be from before that, so it looks again"
 
 
 class _OldVersions(msgspec.Struct, frozen=True):
@@ -158,7 +158,7 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
             elif node.isdecimal():
                 text = data[:_MAX_TEXT].decode("utf-8", "replace")
                 if int(node) == view.head.node and own.get(purge_id) != version.id:
-                    text = _PUT_BACK
+                    text = _RESTORED_STATUS
                 remaining_work.setdefault(purge_id, {})[int(node)] = text
                 reported_ms.setdefault(purge_id, {})[int(node)] = version.updated
     found = [
