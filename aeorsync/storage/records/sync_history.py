@@ -36,7 +36,7 @@ T = TypeVar("T")
 _log = get_logger(__name__)
 
 _DAY_MS: Final = 24 * 3600 * 1000
-_EVERY: Final = 10_000
+_PRUNE_EVERY_ROWS: Final = 10_000
 """Old rows are removed once a day, and after this number of new rows."""
 _BATCH: Final = 2000
 _VERSION: Final = 1
@@ -145,7 +145,7 @@ class SyncHistory:
                 (peer, address, direction, now_ms),
             )
             row = cursor.lastrowid or 0
-            if row % _EVERY == 0:
+            if row % _PRUNE_EVERY_ROWS == 0:
                 self._tidy_at = now_ms
             return row
 
