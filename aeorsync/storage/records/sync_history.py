@@ -43,7 +43,7 @@ _VERSION: Final = 1
 MAX_TEXT: Final = 500
 _BUSY_S: Final = 0.25
 """Seconds to wait for another process that has locked the file; then the row is dropped."""
-_BROKEN: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
+_CORRUPTION_ERRORS: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
 _TRANSIENT_ERRORS: Final = {
     sqlite3.SQLITE_BUSY,
     sqlite3.SQLITE_LOCKED,
@@ -233,7 +233,7 @@ class SyncHistory:
                     result = work(self._db)
             except sqlite3.Error as error:
                 self._warn_once(error)
-                if getattr(error, "sqlite_errorcode", 0) & 0xFF in _BROKEN:
+                if getattr(error, "sqlite_errorcode", 0) & 0xFF in _CORRUPTION_ERRORS:
                     self._db.close()
                     self._db = self._recreate_database(error)
                 return otherwise
