@@ -30,7 +30,9 @@ from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, Re
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_store
 
-KEY_SCHEMA = RecordSchema("api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD)
+KEY_SCHEMA = RecordSchema(
+    "api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD
+)
 KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
@@ -229,7 +231,9 @@ class Accounts:
 
         The future returns the numbers of deleted login sessions and keys.
         """
-        expired_sessions = [name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)]
+        expired_sessions = [
+            name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)
+        ]
         unusable_keys = [name for name, record in self._keys.all() if not record.usable(now_ms)]
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:

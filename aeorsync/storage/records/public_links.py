@@ -105,7 +105,9 @@ class PublicLinks:
             return 0
         left, arrived = {one.source: one for one in moves}, {one.target: one for one in moves}
         keys, followed = self._keys.edit(draft), 0
-        for record, link in self._links(keys, lambda path: path in arrived or _find_covering_move(left, path)):
+        for record, link in self._links(
+            keys, lambda path: path in arrived or _find_covering_move(left, path)
+        ):
             move = _move_of(draft, link, left)
             if move is not None and _is_followed(move) and record.usable(draft.now_ms):
                 # If the new path is too long for a rule, the link keeps its old path.
@@ -113,7 +115,9 @@ class PublicLinks:
                     created = move.target_created
                     _change(keys, record, link, path=move.target, thing_created=created)
                     followed += 1
-            elif (arrival := arrived.get(TreePath(link.path))) and _is_impostor(draft, link, arrival):
+            elif (arrival := arrived.get(TreePath(link.path))) and _is_impostor(
+                draft, link, arrival
+            ):
                 _change(keys, record, link, thing_created=GONE)
         return followed
 

@@ -162,7 +162,15 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
                 remaining_work.setdefault(purge_id, {})[int(node)] = text
                 reported_ms.setdefault(purge_id, {})[int(node)] = version.updated
     found = [
-        Purge(one, path, dict(seen), version, remaining_work.get(one, {}), reported_ms.get(one, {}), current)
+        Purge(
+            one,
+            path,
+            dict(seen),
+            version,
+            remaining_work.get(one, {}),
+            reported_ms.get(one, {}),
+            current,
+        )
         for one, path, seen, current, version in records
     ]
     return sorted(found, key=lambda one: (-one.written.stamp, one.id))

@@ -25,7 +25,7 @@ MAX_ENDED: Final = 200
 MAX_WAITING: Final = 100
 MAX_ITEMS: Final = 100
 MAX_ID: Final = 64
-_MADE: Final = Note(CARE, "timetable", FLAG)
+_HAS_DEFAULT_ITEMS: Final = Note(CARE, "timetable", FLAG)
 """Flag that `DEFAULT_ITEMS` were added to the schedule."""
 
 Status = Literal["pending", "running", "completed", "failed", "cancelled", "interrupted"]
@@ -132,11 +132,11 @@ class CronBook:
         """Read all items; a new node gets `DEFAULT_ITEMS`."""
         self._repository = repository
         self._items = {item.id: item for item in _CRON.all(repository).values()}
-        if not _MADE.read(repository):
+        if not _HAS_DEFAULT_ITEMS.read(repository):
             for item in DEFAULT_ITEMS:
                 if item.id not in self._items:
                     self._save(item)
-            _MADE.write(repository, value=True)
+            _HAS_DEFAULT_ITEMS.write(repository, value=True)
 
     def all(self) -> list[CronItem]:
         """Return all items, ordered by id."""
