@@ -1,4 +1,4 @@
-"""A folder with its ledger for the tests of the disk side, people and a node for the engine's."""
+"""Fixtures: a folder and its ledger for disk tests, and users and a node for sync tests."""
 
 import asyncio
 import zlib
@@ -44,14 +44,14 @@ def ledger(tmp_path: Path) -> Iterator[Ledger]:
 
 @pytest.fixture(scope="session")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    """One for all tests: it has the chunks of the others, too."""
+    """A node shared by all tests, so it also stores the chunks of other tests."""
     with NodeProcess(tmp_path_factory.mktemp("engine") / "node") as process:
         yield process
 
 
 @pytest.fixture
 def person(node: NodeProcess, tmp_path: Path, request: pytest.FixtureRequest) -> Make:
-    """Makes folders that are kept equal to a path of this test's own."""
+    """Return a factory of folders that sync with a remote path unique to this test."""
     remote = f"/{tmp_path.name}-{zlib.crc32(request.node.nodeid.encode())}"
     return lambda who, options=ANY: Person(tmp_path / who, node, remote, options)
 
@@ -73,7 +73,7 @@ def c(person: Make) -> Person:
 
 @pytest.fixture
 def big(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> bytes:
-    """Bytes that no node has yet, and limits so low that they travel in many pieces."""
+    """Return bytes that no node has yet, and lower the limits to split their transfer."""
     monkeypatch.setattr(transfers, "INITIAL_REQUEST_BYTES", 256 * KIB)
     monkeypatch.setattr(transfers, "MAX_REQUEST_BYTES", 512 * KIB)
     monkeypatch.setattr("aeorsync.folder.disk.file_content._PIECE", 512 * KIB)
@@ -83,14 +83,14 @@ def big(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> byte
 
 @pytest.fixture
 def loop() -> Iterator[asyncio.Runner]:
-    """Where the hosts of a test run."""
+    """The event loop that runs the in-process nodes of a test."""
     with asyncio.Runner() as runner:
         yield runner
 
 
 @pytest.fixture
 def hosts(tmp_path: Path, loop: asyncio.Runner) -> Iterator[Callable[..., Host]]:
-    """Starts nodes in this process, by their numbers."""
+    """Return a function that starts the in-process node with a given number."""
 
     def start(number: int, **more: object) -> Host:
         host = Host(tmp_path / f"node{number}", number, **more)
@@ -109,5 +109,5 @@ def host(hosts: Callable[..., Host]) -> Host:
 
 @pytest.fixture
 def hosted(tmp_path: Path, host: Host, loop: asyncio.Runner) -> Make:
-    """Like `person`, with the usual options and a node that the test has for itself."""
+    """Like `person`, but with default options and a node that no other test uses."""
     return lambda who: Hosted(tmp_path / who, host, Options(), loop)

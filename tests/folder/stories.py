@@ -1,4 +1,4 @@
-"""Short words for what people do to their folders, and for what happens to a pass."""
+"""Test helpers that simulate user actions in synced folders and failures of sync passes."""
 
 import asyncio
 import shutil
@@ -31,7 +31,7 @@ BAD_KEY = "aeor_k_" + "0" * 16 + "_" + "0" * 64
 
 
 class Person(Synced):
-    """Somebody with a folder, who comes with the root key unless they have a ``token``."""
+    """A user with a synced folder, who uses the root key unless ``token`` is set."""
 
     token: str | None = None
 
@@ -43,7 +43,7 @@ class Person(Synced):
         (self.path / path).write_bytes(text.encode() if isinstance(text, str) else text)
 
     def make(self, *paths: str) -> None:
-        """Write files that hold their own paths."""
+        """Write files that contain their own paths."""
         for path in paths:
             self.write(path, path)
 
@@ -57,12 +57,12 @@ class Person(Synced):
 
     @property
     def texts(self) -> dict[str, str]:
-        """What each file holds."""
+        """The content of each file, by path."""
         return {name: self.read(name) for name in self.names if (self.path / name).is_file()}
 
     @property
     def held(self) -> list[str]:
-        """What the files and conflict copies hold, whatever their names; sorted."""
+        """The sorted contents of all files and conflict copies, without their names."""
         return sorted(self.texts.values())
 
     def ask(self, method: str, url: str, **more: Any) -> httpx.Response:
@@ -83,12 +83,12 @@ class Person(Synced):
             yield folder
 
     async def synced(self) -> Outcome:
-        """One pass, for a test that is a coroutine."""
+        """Run one sync pass from an async test."""
         return await asyncio.to_thread(self.sync)
 
 
 class Hosted(Person):
-    """Somebody whose folder is equal to all of a node in this process."""
+    """A user whose folder syncs with the root directory of an in-process node."""
 
     def __init__(self, base: Path, host: Host, options: Options, loop: asyncio.Runner) -> None:
         super().__init__(base, None, "/", options)  # type: ignore[arg-type]
@@ -116,19 +116,19 @@ Make = Callable[..., Person]
 
 
 def sync(*people: Synced) -> None:
-    """One pass each, in this order."""
+    """Run one sync pass for each user, in the given order."""
     for who in people:
         who.sync()
 
 
 def share(a: Person, b: Person, *paths: str) -> None:
-    """Both have these files, which hold their own paths, and have agreed on them."""
+    """Create files that contain their own paths, and sync them from ``a`` to ``b``."""
     a.make(*paths)
     sync(a, b)
 
 
 def edit_at_once(*people: Person, path: str = "f.txt") -> None:
-    """All of them know a file and edit it; nobody has sent that yet."""
+    """Sync a file to all users, then let each user edit it without uploading the edit."""
     people[0].write(path, "old")
     sync(*people)
     for who in people:
@@ -136,19 +136,19 @@ def edit_at_once(*people: Person, path: str = "f.txt") -> None:
 
 
 def contend(*people: Person, path: str = "f.txt") -> None:
-    """All of them edit a file at once, and see what the others made of it."""
+    """Let all users edit a file concurrently, and sync until all have the conflict copies."""
     edit_at_once(*people, path=path)
     sync(*people, *people[:-1])
     assert all(len(who.copies) == len(people) - 1 for who in people)
 
 
 def are_equal(*people: Synced) -> bool:
-    """Whether the folders are the same in names, kinds, contents, times and the bit to run."""
+    """Return whether the folders match in names, kinds, contents, times and executable bits."""
     return all(tree(who.path) == tree(people[0].path) for who in people[1:])
 
 
 def on_server(person: Make, options: Options = PULL) -> set[str]:
-    """What somebody sees who takes everything."""
+    """Return the names that a new client downloads from the server."""
     other = person("other", options)
     other.sync()
     return set(other.names)
@@ -159,7 +159,7 @@ def told(problems: Iterable[Problem]) -> list[tuple[str, ProblemReason]]:
 
 
 def interrupt(who: Synced, owner: type, name: str, error: BaseException | None = None) -> None:
-    """A pass that is killed, or fails, when it calls a method."""
+    """Run a sync pass that is killed, or fails, when it calls the given method."""
     error = error or KeyboardInterrupt()
     with patch.object(owner, name, side_effect=error), pytest.raises(type(error)):
         who.sync()
@@ -172,7 +172,7 @@ def lose_answer(
     server: type = SyncCalls,
     error: type[Exception] = UnavailableError,
 ) -> None:
-    """A pass whose commit is done, but never answered."""
+    """Run a sync pass whose commit succeeds on the server but whose response is lost."""
     commit = server.commit
 
     async def unheard(*given: object) -> None:
@@ -184,7 +184,7 @@ def lose_answer(
 
 
 def counted(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> list[Any]:
-    """What each call of a method was given first."""
+    """Return a list that records the first argument of each call to a method."""
     calls: list[object] = []
     whole = getattr(owner, name)
 
@@ -213,7 +213,7 @@ async def watching(
 
 @asynccontextmanager
 async def watched(*people: Person) -> AsyncIterator[list[asyncio.Task[None]]]:
-    """Watch some folders; all have done their first pass."""
+    """Watch several folders, and wait until each has finished its first sync pass."""
     async with AsyncExitStack() as stack:
         tasks = [await stack.enter_async_context(watching(who)) for who in people]
         await until(lambda: all(has(who, PassEnded) for who in people))
@@ -226,5 +226,5 @@ def has(who: Person, kind: type) -> bool:
 
 
 async def arrives(who: Person, path: str, text: str) -> None:
-    """Wait until a file holds a text."""
+    """Wait until a file contains the given text."""
     await until(lambda: (who.path / path).is_file() and who.read(path) == text)

@@ -1,4 +1,4 @@
-"""Absence is not an act: what a folder does not show, nobody deleted."""
+"""A file that is missing from a folder is not treated as deleted unless a user deleted it."""
 
 import asyncio
 import os
@@ -26,7 +26,7 @@ from tests.support.hosts import Host
 
 @pytest.fixture
 def host(hosts: Callable[..., Host]) -> Host:
-    """Two seconds pass before each pass, so it keeps every version."""
+    """A node that keeps every version, because its clock advances 2 s before each pass."""
     return hosts(1, wall=PassingClock())
 
 
@@ -35,7 +35,7 @@ def person(hosted: Make) -> Make:
     return hosted
 
 
-# A deletion is of a version
+# A deletion applies to one version
 @pytest.mark.parametrize("text", ["tax", ""])
 def test_a_file_restored_by_another_client_is_not_deleted_again(
     a: Person, b: Person, loop: asyncio.Runner, text: str
@@ -64,9 +64,9 @@ def test_a_new_file_like_the_old_one_is_not_deleted_with_it(a: Person, b: Person
     assert a.texts == b.texts == {"__init__.py": ""}
 
 
-# Records and folder belong to one moment
+# The ledger and the folder are restored from different points in time
 def put_back(snapshot: Path, who: Person) -> None:
-    """Put back what is in a folder, as a snapshot of its disk does: the folder stays the same."""
+    """Restore a folder's contents as a disk snapshot does, keeping the directory itself."""
     who.delete(*who.names)
     for name in os.listxattr(who.path):
         os.removexattr(who.path, name)
@@ -104,9 +104,9 @@ def test_a_ledger_restored_from_backup_restores_and_deletes_nothing(a: Person, b
     assert a.texts == b.texts == {"again": "2", "edited": "2"}
 
 
-# Who begins with an old copy
+# A new client starts with an outdated copy
 def versions(who: Person, *texts: str) -> None:
-    """``x`` holds one text after the other, and each is sent."""
+    """Write each text to ``x`` in turn and upload it."""
     for text in texts:
         who.write("x", text)
         who.sync()
@@ -119,7 +119,7 @@ def test_who_begins_with_an_old_copy_gets_what_is_newer_and_no_conflict(
     b.write("x", "1")
     share(b, a, "y")
     assert a.texts == b.texts == {"x": "3", "y": "y"}
-    b.write("x", "2")  # back to what it was: that is an edit
+    b.write("x", "2")  # reverting to earlier content is an edit
     sync(b, a)
     assert a.texts == b.texts == {"x": "2", "y": "y"}
 
@@ -150,7 +150,7 @@ def test_an_unknown_old_copy_is_kept_as_a_conflict_copy(
 # A disk that is carried between two computers
 @pytest.fixture
 def at_work(a: Person, person: Make) -> Person:
-    """Another computer, with records of its own, that syncs the folder of ``a``."""
+    """Another computer that syncs the folder of ``a`` with its own ledger."""
     other = person("at work")
     other.path = a.path
     other.ledger = other.ledger.with_name("elsewhere")  # else it is a pair of the same computer
@@ -235,11 +235,11 @@ def test_a_copy_of_a_conflict_resolved_elsewhere_is_not_uploaded(
     assert a.held == b.held == ["1", "2"]
     b.delete(*b.copies)
     b.write("x", "3")
-    sync(b, a, b)  # the records of a do not know the copy that the others have written
+    sync(b, a, b)  # the ledger of a does not list the copy that the other computer wrote
     assert a.texts == b.texts == {"x": "3"}
 
 
-# What goes out of sight leaves the records
+# Paths that become hidden are removed from the synced state
 def key_without(host: Host, hidden: str) -> str:
     denied = KeyRule(f"{hidden}/**", "--------"), KeyRule(hidden, "--------")
     return host.here.make_key(
@@ -358,7 +358,7 @@ def test_after_an_option_change_only_restorable_deletions_are_synced(
     assert a.names == (["y"] if before.delete_local else ["x", "y"])
     if is_older:
         with Ledger(a.ledger) as ledger:
-            ledger.journal.deletions = None  # it did not note that
+            ledger.journal.deletions = None  # older clients did not record this
     dry = a.sync(Options(dry_run=True))
     assert (dry.changes, dry.deleted_local, dry.deleted_remote) == (1, not before.delete_local, 0)
     sync(a, b)
@@ -384,9 +384,9 @@ def test_a_conflict_copy_that_went_while_it_took_no_part_gives_nothing_up(
     assert a.held == b.held == ["by a", "by b"]
 
 
-# A listing is what a disk says
+# Incomplete directory listings
 def sync_seeing(who: Person, listed: set[str]) -> None:
-    """A pass on a disk that lists only some names: it says so, and deletes nothing."""
+    """Sync on a disk that lists only some names. Expect a disk problem and no deletions."""
     real = listing.entries
     with patch.object(
         listing, "entries", lambda it: (one for one in real(it) if one.name in listed)

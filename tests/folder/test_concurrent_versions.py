@@ -1,4 +1,4 @@
-"""Concurrent versions that are not shown as a conflict: all folders still become equal."""
+"""Folders still converge when concurrent versions are not shown as a conflict."""
 
 import asyncio
 import os

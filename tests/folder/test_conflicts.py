@@ -1,4 +1,4 @@
-"""Both edited the same file: both versions are there, on both sides, until somebody settles it."""
+"""Concurrent edits keep both versions on both clients until a user resolves the conflict."""
 
 import asyncio
 import os
@@ -31,11 +31,11 @@ from tests.folder.stories import (
 from tests.support.people import tree
 
 NEWS = ScanScope("remote", frozenset())
-"""A pass for news of the server; what changed here meanwhile is not known yet."""
+"""A pass that fetches remote changes without scanning for local changes."""
 
 
 def shown(who: Person) -> list[str]:
-    """What ``f.txt`` holds, and then what its copies hold."""
+    """Return the content of ``f.txt``, followed by the contents of its conflict copies."""
     return [who.read(name) for name in ("f.txt", *who.copies)]
 
 
@@ -79,7 +79,7 @@ def test_an_edit_and_a_deletion_leave_the_edit_without_a_copy(a: Person, b: Pers
 
 
 def sync_at_once(*people: Person) -> None:
-    """Have them sync so that neither sees what the other one sends."""
+    """Sync two users concurrently, so that neither sees the other's uploads."""
     both, real, met = threading.Barrier(2, timeout=60), sync_pass.push, set[int]()
 
     async def push(work: PassContext, plan: Plan) -> None:
@@ -128,7 +128,7 @@ def test_an_edit_that_comes_just_before_equal_versions_are_merged_stays(
     assert "unseen" in a.held
 
 
-# One person acts
+# One user acts on a conflict
 def test_editing_a_copy_edits_that_version_and_what_is_shown_stays(a: Person, b: Person) -> None:
     contend(a, b)
     a.write(a.copies[0], "by a, better")
@@ -198,7 +198,7 @@ def test_moving_one_of_many_copies_over_what_is_shown_keeps_it(
     assert set(shown(a)) == set(shown(b)) == set(shown(c)) == wanted
 
 
-# Several act, and none sees what the others do
+# Several users act on a conflict concurrently
 def test_one_keeps_the_file_and_then_the_other_the_copy_and_not_both_are_lost(
     a: Person, b: Person
 ) -> None:
@@ -291,7 +291,7 @@ def test_a_copy_edited_just_before_its_version_is_discarded_keeps_the_edit(
     assert a.held == b.held == ["by a, edited by b", "by b"]
 
 
-# Settled on the server
+# Conflicts that are resolved on the server
 
 
 def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
@@ -319,7 +319,7 @@ def test_if_both_are_kept_the_copy_becomes_a_file_and_a_copy_again_when_that_is_
     sync(a, b, a)
     for who in (a, b):
         assert [conflict.path for conflict in who.status().conflicts] == ["f.txt"]
-        # The copy is called after the id of its version, which is new; all else is as it was.
+        # The copy's name contains its version ID, which is new. Everything else is unchanged.
         assert sorted(tree(who.path).values()) == before
 
 
@@ -350,7 +350,7 @@ def test_conflict_copies_follow_changes_of_the_conflict_policy(a: Person, b: Per
     assert a.texts == b.texts == {"f.txt": "once more"}
 
 
-# Records that lack something
+# Incomplete ledgers
 def test_conflict_copies_are_recognized_after_the_ledger_is_lost(a: Person, b: Person) -> None:
     for who in (a, b):
         who.write("f.txt", f"by {who.path.parent.name}")
@@ -402,7 +402,7 @@ def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
     a.write("f.txt", "by b, and then by a") if then == "edits" else a.delete("f.txt")
     sync(a, b, a)
     for who in (a, b):
-        assert "by a" in who.held  # nobody who saw it replaced it
+        assert "by a" in who.held  # no user who saw this version replaced it
         assert then == "deletes" or "by b, and then by a" in who.held
 
 

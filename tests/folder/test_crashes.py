@@ -1,4 +1,4 @@
-"""A client that is killed at any moment goes on where it was: nothing lost, nothing twice."""
+"""A client that is killed at any point resumes without losing or duplicating files."""
 
 import os
 import random
@@ -21,7 +21,7 @@ from tests.support.folders import World
 
 
 def started(who: Person, *stop: str) -> subprocess.Popen[bytes]:
-    """Sync in a process of its own, which has opened the folder."""
+    """Start a sync pass in a subprocess, and wait until it has opened the folder."""
     command = [sys.executable, "-m", "tests.support.one_pass", who.node.url, who.key()]
     command += [str(who.path), who.remote, str(who.ledger), *stop]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
@@ -97,7 +97,7 @@ def test_a_crash_at_any_step_leaves_a_whole_file_and_all_of_the_users(
 
 
 def restart(world: World) -> dict[str, str]:
-    """What is in the folder after the next run has seen to what was left."""
+    """Clean up temporary files as the next run would, and return the folder's contents."""
     scan = world.look()
     list(scan.all())
     clean_temp_files(world.root, world.ledger, scan.temps, world.clock)

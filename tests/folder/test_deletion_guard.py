@@ -1,4 +1,4 @@
-"""The mass-deletion guard: what it counts and holds, and whom a confirmation reaches."""
+"""The mass-deletion guard: which deletions it holds, and how confirmations propagate."""
 
 import asyncio
 import os
@@ -46,7 +46,7 @@ def held(who: Synced) -> dict[Side, int]:
 
 
 def stops(who: Synced) -> dict[Side, int]:
-    """Make a single run that the guard stops; return what it holds."""
+    """Run a pass that the guard stops, and return the number of held deletions per side."""
     with pytest.raises(MassDeletionError):
         who.sync()
     return held(who)

@@ -1,4 +1,4 @@
-"""Files that were edited: what is like the old one does not travel."""
+"""Delta transfer: the unchanged parts of an edited file are not transferred again."""
 
 from collections.abc import AsyncGenerator, Sequence
 from random import Random
@@ -20,7 +20,7 @@ def size() -> int:
 
 @pytest.fixture
 def data(a: Person, b: Person, big: bytes, size: int) -> bytes:
-    """What both have in a file ``f``."""
+    """The content of the file ``f``, which both users have synced."""
     a.write("f", big[:size])
     sync(a, b)
     return big[:size]
@@ -38,7 +38,7 @@ def edited(data: bytes, count: int) -> bytes:
 
 
 def travels(a: Person, b: Person, data: bytes) -> tuple[int, int]:
-    """How many bytes are sent and received until the other has them in ``f``."""
+    """Sync new content of ``f`` from ``a`` to ``b``. Return the bytes sent and received."""
     a.write("f", data)
     moved = a.sync().bytes_sent, b.sync().bytes_received
     assert are_equal(a, b)

@@ -1,4 +1,4 @@
-"""Folders on the disks that people have: sticks, network folders, and those with odd habits."""
+"""Synced folders on USB sticks, network mounts and file systems with unusual behavior."""
 
 import fcntl
 import mmap
@@ -25,7 +25,7 @@ from tests.support.small_disk import fill, tmpfs
 
 
 def contents(folder: Path) -> dict[str, bytes | None]:
-    """What a person sees: names, and what files hold."""
+    """Return the names and file contents that a user sees, without temporary files."""
     return {
         str(path.relative_to(folder)): None if path.is_dir() else path.read_bytes()
         for path in folder.rglob("*")
@@ -66,7 +66,7 @@ def test_files_are_edited_on_a_disk_and_at_home_and_it_is_known_again_after_it_w
         home.sync()
         assert home.read("vault") == "edited there"
         assert contents(home.path) == contents(b.path)
-        # A disk that shows every file as a program says nothing of that.
+        # A disk that shows every file as executable must not change the synced modes.
         modes = [
             (home.path / name).stat().st_mode & 0o777 for name in ("vault", "new.txt", "run.sh")
         ]
@@ -118,10 +118,10 @@ def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
         assert contents(b.path) == contents(home.path)
 
 
-# Disks that date, name and sync in other ways: what they say is not all there is
+# Disks with unusual timestamps, file names or fsync behavior
 @pytest.fixture
 def there(home: Person, person: Make, tmp_path: Path, habit: str) -> Iterator[Person]:
-    """The same files as at home, on a disk with the habit that the test names."""
+    """A folder synced with ``home``, on a disk with the quirk that ``habit`` names."""
     there = person("there", home.options)
     with odd_disk(tmp_path / "disk", habit) as there.path:
         assert not there.sync().problems
@@ -133,8 +133,8 @@ def visible(who: Person) -> list[str]:
 
 
 def edit_without_a_date(who: Person) -> None:
-    """Write over a file and set its old date again, as programs do that hide what they did."""
-    time.sleep(3.2)  # until everything on the disk is old enough to be sure of
+    """Overwrite a file and restore its modification time, as some programs do."""
+    time.sleep(3.2)  # until all timestamps on the disk are old enough to be trusted
     who.sync()
     vault = who.path / "vault"
     before = vault.stat()
@@ -179,7 +179,7 @@ def test_a_second_save_within_a_second_is_sent_whatever_clock_the_disk_has(
 ) -> None:
     vault = there.path / "vault"
     for number in range(2):
-        time.sleep(1.05 - time.time() % 1)  # both saves get the same date
+        time.sleep(1.05 - time.time() % 1)  # both saves get the same timestamp
         vault.write_text(f"first {number}")
         before = vault.stat()
         there.sync()
@@ -268,7 +268,7 @@ def test_a_second_write_to_a_mapped_page_is_sent(a: Person, b: Person) -> None:
     assert b.read("table") == "2"
 
 
-# An encrypted folder in the synced one, as fscrypt makes it, that is locked now and then
+# An fscrypt-encrypted directory inside the synced folder, which is sometimes locked
 ADD_KEY, REMOVE_KEY, SET_POLICY = 0xC0506617, 0xC0406618, 0x800C6613
 
 
@@ -281,13 +281,13 @@ def control(place: Path, what: int, given: bytes) -> bytes:
 
 
 def unlock(top: Path) -> bytes:
-    """Add the key to a disk; return its name."""
+    """Add the encryption key to a disk, and return the key's identifier."""
     return control(top, ADD_KEY, struct.pack("II32xII32x", 2, 0, 64, 0) + bytes(range(64)))[8:24]
 
 
 @pytest.fixture
 def encrypting(a: Person, tmp_path: Path) -> Iterator[None]:
-    """The folder of ``a`` is a disk whose folders can be encrypted."""
+    """Mount a file system that supports encrypted directories on the folder of ``a``."""
     if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
         pytest.skip("an encrypted disk needs root and mkfs.ext4")
     make = ["mkfs.ext4", "-q", "-O", "encrypt", tmp_path / "image", "32m"]

@@ -1,4 +1,4 @@
-"""What a pass spends: files opened, bytes read, requests made, syncs waited for."""
+"""The cost of a sync pass: files opened, bytes read, requests made and fsync calls."""
 
 import os
 import shutil
@@ -32,7 +32,7 @@ from tests.folder.stories import Person, are_equal, counted, share, sync
 
 @pytest.fixture
 def opened(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Names of the files that were opened for reading; there is no file of patterns."""
+    """Record the names of the files opened for reading. The folder has no ignore file."""
     names: list[str] = []
     whole = Directory.open
 
@@ -123,7 +123,7 @@ def test_of_a_large_file_that_was_edited_only_what_is_new_is_sent(
     asked = counted(monkeypatch, SyncCalls, "check")
     a.write("big", b"!" + big)
     assert a.sync().bytes_sent < len(big) // 20
-    assert opened == ["big", "big"]  # as a whole, and once more where the new chunks lie
+    assert opened == ["big", "big"]  # once in full, and once more to read the new chunks
     assert len(asked) == 1
 
 
@@ -194,7 +194,7 @@ def test_chunks_lost_before_the_commit_are_resent_durably(
 
     monkeypatch.setattr(SyncCalls, "send_chunks", lose)
     assert a.sync().failures == ()
-    # About every second window; all of it comes once more with the commit that was refused.
+    # About every second window. All data is sent again after the refused commit.
     assert 0.3 < sum(at_once) / len(big) < 0.8
     b.sync()
     assert are_equal(a, b)
@@ -266,7 +266,7 @@ def test_a_commit_waits_for_the_ledger_once(a: Person, monkeypatch: pytest.Monke
         lasting.append(0)
         a.make(*numbered(f"new{commits}-", 2 * commits))
         assert a.sync().uploaded == 2 * commits
-    # The name of each; what it came to goes along with the next one's.
+    # One durable write per commit, for its name. Its result is written with the next name.
     assert lasting[1] - lasting[0] == 5
 
 
@@ -323,7 +323,7 @@ def test_no_diff_is_requested_after_uploads_unless_others_changed_something(
     a.delete("1")
     a.write("2", "edited")
     assert (a.sync().changes, len(asked)) == (2, 3)
-    time.sleep(1.1)  # the server keeps a version that stood so long, and that is no news either
+    time.sleep(1.1)  # the server keeps a version this old, which is not a remote change either
     a.write("2", "edited again")
     assert (a.sync().uploaded, len(asked)) == (1, 4)
     whole = SyncCalls.commit

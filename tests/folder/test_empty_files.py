@@ -1,4 +1,4 @@
-"""A file that was created empty gives way to content. A file that was emptied does not."""
+"""Content wins over a file that was created empty, but not over a file that was emptied."""
 
 import pytest
 

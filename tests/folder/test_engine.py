@@ -1,4 +1,4 @@
-"""Two folders and a real node: what people do on one side is on the other."""
+"""Changes in one synced folder reach a second folder through a real node."""
 
 import asyncio
 import os
@@ -50,7 +50,7 @@ def test_edits_sync_both_ways_in_one_pass_and_win_over_deletions(a: Person, b: P
 
 
 def test_a_byte_in_a_large_file_moves_a_chunk(a: Person, b: Person) -> None:
-    """With the limits as they are."""
+    """Use the default transfer limits."""
     data = noise(12_000_000, 12)
     a.write("big", data)
     sync(a, b)
@@ -148,7 +148,7 @@ def test_whatever_two_people_do_nothing_is_lost_and_nothing_comes_back(
             model.settle()
             model.check()
     except AssertionError:
-        print("\n".join(model.log))  # noqa: T201  # what led here
+        print("\n".join(model.log))  # noqa: T201  # the steps that led to the failure
         raise
 
 
@@ -263,7 +263,10 @@ async def test_any_pass_that_finds_a_problem_fixed_clears_only_that_problem(a: P
     async with a.opened() as folder:
 
         async def look(path: str) -> tuple[list[str], set[str]]:
-            """The paths that are told to be mended, and those that are still problems."""
+            """Scan a path.
+
+            Return the paths reported as fixed and those that still have problems.
+            """
             a.events.clear()
             await folder._run(ScanScope("local", frozenset({path}), remote=False), a.events.append)
             mended = [event.path for event in a.events if isinstance(event, Mended)]

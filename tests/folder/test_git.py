@@ -1,4 +1,4 @@
-"""A git repository in a folder that two machines keep: commits by turns, and git open on both."""
+"""A git repository that two machines sync, with alternating commits and git open on both."""
 
 import os
 import shutil
@@ -33,7 +33,7 @@ def begin(who: Person) -> None:
 
 
 def refresh(who: Person) -> None:
-    """What editors do all the time: git looks at the files, and rewrites its index."""
+    """Run ``git status`` so that git rewrites its index, as editors often do."""
     os.utime(who.path / "one")
     git(who.path, "status")
 
@@ -58,7 +58,7 @@ def sync_in_peace(*people: Person) -> None:
 
 @pytest.fixture
 def a(person: Make) -> Person:
-    """Somebody with a repository, which is on the server."""
+    """A user whose repository has been uploaded to the server."""
     a = person("a")
     begin(a)
     a.sync()
@@ -67,7 +67,7 @@ def a(person: Make) -> Person:
 
 @pytest.fixture
 def b(a: Person, person: Make) -> Person:
-    """Somebody who has taken it from there."""
+    """A user who has downloaded the repository of ``a``."""
     b = person("b", a.options)
     b.sync()
     return b
@@ -82,7 +82,7 @@ def test_git_open_on_two_machines_makes_no_conflicts_and_loses_no_commit(
     sync_in_peace(*((a, b, a) if is_first else (b, a, b)))
     assert is_sound(a, "two", "one")
     assert is_sound(b, "two", "one")
-    commit(b, "three")  # and by turns
+    commit(b, "three")  # then the other machine commits
     sync_in_peace(b, a)
     assert is_sound(a, "three", "two", "one")
     assert not a.copies + b.copies
@@ -174,7 +174,7 @@ def test_git_gc_on_an_outdated_machine_rewinds_no_branch(
 # A copy that was never synced
 @pytest.fixture
 def copy(a: Person, person: Make) -> Person:
-    """Of the repository of ``a``; the server keeps no old versions."""
+    """An unsynced copy of the repository of ``a``. The server keeps no old versions."""
     a.ask("PUT", "/sync/policies", json={"path": a.remote, "keep_versions": "0"})
     copy = person("copy")
     shutil.copytree(a.path, copy.path, dirs_exist_ok=True)

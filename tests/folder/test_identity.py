@@ -1,4 +1,4 @@
-"""In a synced folder a rename keeps an identity, a new file does not, and a save is an edit."""
+"""File identity in a synced folder: renames and saves keep it, and new files get their own."""
 
 import os
 from collections.abc import Callable
@@ -21,7 +21,7 @@ Visit = Callable[..., str | None]
 
 
 def link(who: Person, path: str) -> Visit:
-    """Share a path; return what reads a file through the link, or None for a 404."""
+    """Create a public link. Return a function that reads through it (None for a 404)."""
     made = who.ask("POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}})
     home = f"{who.node.url}/s/{made.json()['url'].rpartition('/')[2]}"
 

@@ -1,4 +1,4 @@
-"""What takes no part while two folders and a real node are kept equal."""
+"""Ignore rules, tested with two synced folders and a real node."""
 
 import asyncio
 import errno
@@ -31,7 +31,7 @@ from tests.folder.stories import (
 )
 
 WHOLE = Options(direction=Direction.PULL, exclude=(FILE_NAME,))
-"""Of somebody whom no file of patterns holds back."""
+"""Options for a client that downloads everything, because it excludes the ignore files."""
 
 
 def test_ignored_files_are_not_synced_until_their_rule_is_removed(a: Person, b: Person) -> None:
@@ -91,7 +91,7 @@ async def test_rules_that_change_are_followed_at_once_while_watching(a: Person, 
         await arrives(b, "build/deep/x", "build/deep/x")
         a.write("build/deep/x", "2")
         await arrives(b, "build/deep/x", "2")
-        # Newly ignored: it stays on both sides, and no longer travels.
+        # A newly ignored file stays on both sides and is no longer synced.
         a.write("docs/y", "2")
         b.delete("docs/y")
         b.make("build/z")

@@ -1,4 +1,4 @@
-"""The model that judges long runs finds what it is there to find."""
+"""The model that checks long runs detects lost, foreign and resurrected content."""
 
 import random
 from pathlib import Path
@@ -31,9 +31,9 @@ def test_what_somebody_saw_and_overwrote_need_not_be_anywhere_and_must_not_come_
     model.born(B, "x")
     assert model.wrong(seen(("x", B))) == []
     assert f"resurrected: {A} at x" in model.wrong(seen(("x", A)))
-    # Who ended it may have seen no other version of a conflict.
+    # The user who removed it may not have seen the other version of a conflict.
     assert model.wrong(seen(("x", B), copies={"x": {A}})) == []
-    model.born(A, "x")  # brought back, it shares the fate of its version
+    model.born(A, "x")  # restored content is treated like its original version
     assert model.wrong(seen(("x", B))) == model.wrong(seen(("x", A), copies={"x": {B}})) == []
 
 

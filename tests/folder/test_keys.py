@@ -1,4 +1,4 @@
-"""Folders of people whose key may not do everything, and on nodes that do not take everything."""
+"""Syncing with restricted API keys, and with nodes that refuse writes."""
 
 import pytest
 
@@ -10,7 +10,7 @@ ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
 
 def limit(who: Person, flags: str = ALL, **folders: str) -> None:
-    """Give somebody a key for their path alone, with other rights in some folders of it."""
+    """Give a user a key for their remote path only, with other permissions in some folders."""
     rules = [{f"{who.remote}/{name}/**": some} for name, some in folders.items()]
     rules += [{f"{who.remote}/**": flags}, {who.remote: flags}]
     who.token = who.ask("POST", "/auth/keys", json={"rules": rules}).json()["key"]

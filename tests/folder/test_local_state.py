@@ -1,4 +1,4 @@
-"""What a client remembers may be lost, older than the files, or of another folder: no file is."""
+"""No file is lost when the ledger is missing, outdated or belongs to another folder."""
 
 import errno
 import os
@@ -16,7 +16,7 @@ from tests.folder.stories import Make, Person, are_equal, share, sync
 
 
 def copy_of(who: Person, person: Make) -> Person:
-    """The folder and its ledger once more, as a backup has them."""
+    """Copy the folder and its ledger, as a backup would."""
     copy = person("copy")
     shutil.copytree(who.path, copy.path, dirs_exist_ok=True)
     shutil.copy2(who.ledger, copy.ledger)
@@ -25,7 +25,7 @@ def copy_of(who: Person, person: Make) -> Person:
 
 @pytest.fixture
 def yesterday(a: Person, b: Person, person: Make) -> Person:
-    """A backup of ``a``; since then things were edited, deleted and made on both sides."""
+    """A backup of ``a``, taken before files were edited, deleted and created on both sides."""
     share(a, b, *"12345")
     backup = copy_of(a, person)
     a.write("1", "new 1")
