@@ -54,7 +54,7 @@ def test_a_file_restored_by_another_client_is_not_deleted_again(
     assert a.texts == b.texts == {"x": text}
 
 
-def test_a_new_file_like_the_old_one_is_not_deleted_with_it(a: Person, b: Person) -> None:
+def test_a_recreated_identical_file_survives_a_deletion_of_the_old_one(a: Person, b: Person) -> None:
     a.write("__init__.py", "")
     sync(a, b)
     b.delete("__init__.py")
@@ -112,7 +112,7 @@ def versions(who: Person, *texts: str) -> None:
         who.sync()
 
 
-def test_who_begins_with_an_old_copy_gets_what_is_newer_and_no_conflict(
+def test_a_new_client_with_an_outdated_copy_is_updated_without_a_conflict(
     a: Person, b: Person
 ) -> None:
     versions(a, "1", "2", "3")
@@ -124,7 +124,7 @@ def test_who_begins_with_an_old_copy_gets_what_is_newer_and_no_conflict(
     assert a.texts == b.texts == {"x": "2", "y": "y"}
 
 
-def test_who_only_sends_sends_an_older_text_too(a: Person, b: Person) -> None:
+def test_a_push_only_client_also_uploads_outdated_content(a: Person, b: Person) -> None:
     versions(a, "1", "2")
     b.write("x", "1")
     b.sync(PUSH)
@@ -157,7 +157,7 @@ def at_work(a: Person, person: Make) -> Person:
     return other
 
 
-def test_a_disk_that_is_carried_between_two_computers_is_no_reason_to_delete(
+def test_a_disk_carried_between_two_computers_causes_no_deletions(
     a: Person, at_work: Person, b: Person
 ) -> None:
     share(a, b, "x")
@@ -208,7 +208,7 @@ def test_remote_deletions_apply_to_a_disk_that_another_computer_synced(
     assert a.texts == b.texts == {}
 
 
-def test_a_disk_that_one_computer_sees_as_a_share_is_known_to_both(
+def test_a_disk_syncs_on_two_computers_when_one_mounts_it_over_nfs(
     a: Person, at_work: Person, b: Person
 ) -> None:
     for number in "02":
@@ -370,7 +370,7 @@ def test_after_an_option_change_only_restorable_deletions_are_synced(
     [Options(exclude=("notes/",)), Options(delete_remote=False), PULL],
     ids=["excluded", "no deletions", "only pulls"],
 )
-def test_a_conflict_copy_that_went_while_it_took_no_part_gives_nothing_up(
+def test_deleting_a_conflict_copy_while_it_is_not_synced_discards_no_version(
     a: Person, b: Person, before: Options
 ) -> None:
     a.write("notes/x", "by a")
@@ -399,7 +399,7 @@ def sync_seeing(who: Person, listed: set[str]) -> None:
 
 
 @pytest.mark.parametrize("listed", [set(), {"a"}], ids=["none", "one"])
-def test_a_listing_that_lacks_names_deletes_nothing(
+def test_an_incomplete_directory_listing_deletes_nothing(
     a: Person, b: Person, listed: set[str]
 ) -> None:
     share(a, b, "a", "b", "d/c")
@@ -408,7 +408,7 @@ def test_a_listing_that_lacks_names_deletes_nothing(
     assert a.held == b.held == ["a", "b", "d/c"]
 
 
-def test_a_conflict_copy_that_a_listing_lacks_was_not_deleted(a: Person, b: Person) -> None:
+def test_a_conflict_copy_missing_from_a_listing_is_not_treated_as_deleted(a: Person, b: Person) -> None:
     a.write("a", "by a")
     b.write("a", "by b")
     sync(a, b, a)
