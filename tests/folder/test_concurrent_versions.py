@@ -36,7 +36,7 @@ def test_with_conflicts_newest_the_losing_client_downloads_the_winner(
 
 
 @pytest.mark.usefixtures("newest")
-def test_with_conflicts_newest_an_older_file_that_is_synced_first_time_loses_everywhere(
+def test_with_conflicts_newest_an_older_file_loses_on_its_first_sync(
     a: Person, b: Person
 ) -> None:
     a.write("f.txt", "newer")
@@ -47,7 +47,7 @@ def test_with_conflicts_newest_an_older_file_that_is_synced_first_time_loses_eve
 
 
 @pytest.mark.usefixtures("newest")
-def test_with_conflicts_newest_a_losing_version_does_not_return_when_records_are_lost(
+def test_with_conflicts_newest_the_loser_does_not_return_after_ledger_loss(
     a: Person, b: Person
 ) -> None:
     edit_at_once(b, a)
@@ -60,7 +60,7 @@ def test_with_conflicts_newest_a_losing_version_does_not_return_when_records_are
 
 @pytest.mark.parametrize("is_empty_first", [False, True])
 @pytest.mark.parametrize("nodes", [1, 2])
-def test_a_new_empty_file_gives_way_to_content_without_a_conflict(
+def test_content_wins_over_a_new_empty_file_without_a_conflict(
     person: Make,
     hosts: Callable[..., Host],
     loop: asyncio.Runner,
