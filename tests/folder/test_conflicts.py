@@ -43,7 +43,7 @@ def is_settled(texts: dict[str, str], *people: Person) -> bool:
     return all((who.texts, who.status().conflicts) == (texts, ()) for who in people)
 
 
-def test_both_versions_are_on_both_sides_and_never_multiply(a: Person, b: Person) -> None:
+def test_both_clients_get_both_versions_and_conflict_copies_do_not_multiply(a: Person, b: Person) -> None:
     edit_at_once(a, b)
     a.sync()
     assert b.sync().conflicts == 1
@@ -68,7 +68,7 @@ def test_identical_edits_and_files_named_like_copies_are_not_conflicts(
     assert are_equal(a, b)
 
 
-def test_an_edit_and_a_deletion_leave_the_edit_without_a_copy(a: Person, b: Person) -> None:
+def test_an_edit_wins_over_a_concurrent_deletion_without_a_conflict_copy(a: Person, b: Person) -> None:
     share(a, b, "f")
     url = f"/files{a.remote}/f"
     etag = a.ask("HEAD", url).headers["etag"]
@@ -92,7 +92,7 @@ def sync_at_once(*people: Person) -> None:
         list(threads.map(Person.sync, people))
 
 
-def test_of_what_two_bring_at_the_same_moment_only_different_contents_are_a_conflict(
+def test_concurrent_uploads_conflict_only_if_their_contents_differ(
     a: Person, b: Person
 ) -> None:
     for who in (a, b):
@@ -107,7 +107,7 @@ def test_of_what_two_bring_at_the_same_moment_only_different_contents_are_a_conf
         assert {path.stat().st_mode & 0o777 for path in who.path.glob("* runs it")} == {0o755}
 
 
-def test_an_edit_that_comes_just_before_equal_versions_are_merged_stays(
+def test_an_edit_just_before_identical_versions_are_merged_is_kept(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url, anew, real = (
@@ -129,14 +129,14 @@ def test_an_edit_that_comes_just_before_equal_versions_are_merged_stays(
 
 
 # One user acts on a conflict
-def test_editing_a_copy_edits_that_version_and_what_is_shown_stays(a: Person, b: Person) -> None:
+def test_editing_a_conflict_copy_updates_its_version_and_not_the_main_file(a: Person, b: Person) -> None:
     contend(a, b)
     a.write(a.copies[0], "by a, better")
     sync(a, b, a)
     assert shown(a) == shown(b) == ["by b", "by a, better"]
 
 
-def test_editing_what_is_shown_keeps_the_other_version(a: Person, b: Person) -> None:
+def test_editing_the_main_file_keeps_the_conflicting_version(a: Person, b: Person) -> None:
     contend(a, b)
     b.write("f.txt", "by b, better")
     sync(b, a, b)
@@ -169,7 +169,7 @@ def test_a_version_discarded_in_a_folder_can_be_restored_with_one_call(
 
 
 @pytest.mark.parametrize("kept", [None, 0, 2, 3], ids=["none", "first copy", "last copy", "file"])
-def test_of_a_file_and_its_copies_just_those_go_that_were_deleted(
+def test_only_the_deleted_versions_of_a_conflict_are_discarded(
     a: Person, b: Person, c: Person, person: Make, kept: int | None
 ) -> None:
     contend(a, b, c, person("d"))
@@ -188,7 +188,7 @@ def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person
         assert set(who.held) == {"by a", "by b", "by c"}
 
 
-def test_moving_one_of_many_copies_over_what_is_shown_keeps_it(
+def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
     a: Person, b: Person, c: Person
 ) -> None:
     contend(a, b, c)
@@ -199,7 +199,7 @@ def test_moving_one_of_many_copies_over_what_is_shown_keeps_it(
 
 
 # Several users act on a conflict concurrently
-def test_one_keeps_the_file_and_then_the_other_the_copy_and_not_both_are_lost(
+def test_opposite_concurrent_resolutions_do_not_lose_both_versions(
     a: Person, b: Person
 ) -> None:
     contend(a, b)
@@ -230,7 +230,7 @@ def test_a_kept_conflict_copy_survives_changes_by_other_clients(
     assert is_settled({"f.txt": "by a"}, a, b)
 
 
-def test_editing_a_file_whose_copy_is_deleted_leaves_that_edit_alone(a: Person, b: Person) -> None:
+def test_an_edit_made_while_deleting_the_conflict_copy_is_kept(a: Person, b: Person) -> None:
     contend(a, b)
     a.delete(*a.copies)
     a.write("f.txt", "by b, and then by a")
@@ -239,7 +239,7 @@ def test_editing_a_file_whose_copy_is_deleted_leaves_that_edit_alone(a: Person, 
     assert shown(a) == shown(b) == ["by b, and then by a", "by a"]  # b kept it
 
 
-def test_three_keep_one_of_three_versions_each_and_not_all_are_lost(
+def test_three_different_concurrent_resolutions_do_not_lose_all_versions(
     a: Person, b: Person, c: Person
 ) -> None:
     contend(a, b, c)
@@ -249,7 +249,7 @@ def test_three_keep_one_of_three_versions_each_and_not_all_are_lost(
     assert a.held == b.held == c.held != []
 
 
-def test_of_three_versions_those_stay_that_somebody_kept(a: Person, b: Person, c: Person) -> None:
+def test_each_of_three_versions_survives_if_some_user_kept_it(a: Person, b: Person, c: Person) -> None:
     contend(a, b, c)
     copies = {a.read(name): name for name in a.copies}
     b.delete("f.txt")
@@ -259,7 +259,7 @@ def test_of_three_versions_those_stay_that_somebody_kept(a: Person, b: Person, c
     assert a.held == b.held == c.held == sorted(copies)
 
 
-def test_moving_a_copy_over_what_was_edited_elsewhere_meanwhile_keeps_it(
+def test_a_copy_moved_over_a_concurrently_edited_file_is_kept(
     a: Person, b: Person, c: Person
 ) -> None:
     contend(a, b, c)
@@ -305,7 +305,7 @@ def test_a_copy_edited_while_the_conflict_is_resolved_elsewhere_keeps_the_edit(
 
 
 @pytest.mark.parametrize("name", ["", "by a.txt"])
-def test_if_both_are_kept_the_copy_becomes_a_file_and_a_copy_again_when_that_is_undone(
+def test_keep_both_turns_the_conflict_copy_into_a_file_and_undo_reverts_it(
     a: Person, b: Person, name: str
 ) -> None:
     contend(a, b)
@@ -323,7 +323,7 @@ def test_if_both_are_kept_the_copy_becomes_a_file_and_a_copy_again_when_that_is_
         assert sorted(tree(who.path).values()) == before
 
 
-def test_an_edit_of_the_copy_that_crosses_keeping_both_is_kept_beside_both(
+def test_a_copy_edited_concurrently_with_keep_both_becomes_a_third_version(
     a: Person, b: Person
 ) -> None:
     contend(a, b)
@@ -377,7 +377,7 @@ def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
     assert a.texts == c.texts == {"f.txt": "by b", name: "by a"}
 
 
-def test_a_copy_is_no_file_for_another_server_of_the_same_folder(
+def test_a_conflict_copy_is_not_uploaded_to_a_second_server_of_the_folder(
     a: Person, b: Person, hosted: Make
 ) -> None:
     contend(a, b)
@@ -406,7 +406,7 @@ def test_an_unrecorded_download_is_not_mistaken_for_the_replaced_version(
         assert then == "deletes" or "by b, and then by a" in who.held
 
 
-def test_an_upload_that_was_not_written_down_before_a_kill_is_one_of_the_versions(
+def test_an_upload_not_recorded_before_a_crash_is_not_duplicated_in_a_conflict(
     a: Person, b: Person
 ) -> None:
     edit_at_once(a, b)
