@@ -29,7 +29,7 @@ def started(who: Person, *stop: str) -> subprocess.Popen[bytes]:
     return process
 
 
-def test_killed_while_pushing_and_while_pulling(a: Person, b: Person) -> None:
+def test_folders_converge_after_kills_during_uploads_and_downloads(a: Person, b: Person) -> None:
     pick = random.Random(0)
     for number in range(3):
         # Many small files and a large one; some are deleted, some moved.
@@ -50,7 +50,7 @@ def test_killed_while_pushing_and_while_pulling(a: Person, b: Person) -> None:
         assert not a.status().conflicts
 
 
-def test_an_interrupted_upload_is_gone_on_with_and_so_is_a_download(a: Person, b: Person) -> None:
+def test_interrupted_uploads_and_downloads_are_resumed(a: Person, b: Person) -> None:
     size = 8_000_000
     a.write("large", noise(size, 77))
     with started(a, "SIGINT") as process:
@@ -69,7 +69,7 @@ def test_an_interrupted_upload_is_gone_on_with_and_so_is_a_download(a: Person, b
 @pytest.mark.parametrize("swaps", [1, 0], ids=["swap", "no swap"])
 @pytest.mark.parametrize("saves", [0, 1], ids=["quiet", "saved meanwhile"])
 @pytest.mark.parametrize("verb", ["place", "remove"])
-def test_a_crash_at_any_step_leaves_a_whole_file_and_all_of_the_users(
+def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
     tmp_path: Path, verb: str, saves: int, swaps: int
 ) -> None:
     killed = True
@@ -106,7 +106,7 @@ def restart(world: World) -> dict[str, str]:
     return texts
 
 
-def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: World) -> None:
+def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: World) -> None:
     kept = ".aeorsync-tmp-0123abcd-s-0000000000000001"
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"
@@ -119,7 +119,7 @@ def test_staged_files_go_but_for_downloads_to_resume_and_those_of_others(world: 
     assert world.scan() == {}
 
 
-def test_a_staged_file_that_may_not_be_deleted_holds_nothing_up(a: Person) -> None:
+def test_an_undeletable_staged_file_does_not_block_the_sync(a: Person) -> None:
     a.sync()
     with Ledger(a.ledger) as ledger:
         a.make(temp_names.staged_name(ledger.journal.tag), "new")
