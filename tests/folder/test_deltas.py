@@ -59,7 +59,7 @@ def test_edited_files_transfer_little_data_in_both_directions(
 
 
 @pytest.mark.parametrize("size", [3_000_000])
-def test_swapped_halves_move_no_more_than_their_seams(a: Person, b: Person, data: bytes) -> None:
+def test_swapping_the_halves_of_a_file_transfers_only_the_boundaries(a: Person, b: Person, data: bytes) -> None:
     assert max(travels(a, b, data[1_500_000:] + data[:1_500_000])) < 60_000
 
 
@@ -68,7 +68,7 @@ def test_entirely_new_content_is_transferred_whole(a: Person, b: Person, data: b
     assert travels(a, b, data[::-1]) == (len(data), len(data))
 
 
-def test_a_server_that_knows_no_deltas_is_not_troubled_with_them(
+def test_a_server_without_delta_support_gets_no_delta_requests(
     a: Person, b: Person, data: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for call in ("parts", "send_recipes"):
