@@ -43,7 +43,7 @@ def home(a: Person) -> Person:
 
 
 @pytest.mark.parametrize("kind", ["xfs", "exfat", "ntfs", "sshfs"])
-def test_files_are_edited_on_a_disk_and_at_home_and_it_is_known_again_after_it_was_away(
+def test_a_removable_disk_syncs_edits_and_is_recognized_after_a_remount(
     home: Person, b: Person, tmp_path: Path, kind: str
 ) -> None:
     home.make("run.sh")
@@ -164,7 +164,7 @@ def test_an_edit_with_unchanged_timestamps_is_not_deleted(home: Person, there: P
 
 @pytest.mark.parametrize("habit", ["late=0"])
 @pytest.mark.parametrize("reason", ["local", "retry"])
-def test_an_edit_that_left_no_date_is_sent_while_the_disk_is_watched(
+def test_an_edit_with_unchanged_timestamps_is_uploaded_while_watching(
     home: Person, there: Person, reason: str
 ) -> None:
     edit_without_a_date(there)
@@ -174,7 +174,7 @@ def test_an_edit_that_left_no_date_is_sent_while_the_disk_is_watched(
 
 
 @pytest.mark.parametrize("habit", ["late=6", "late=-6"])
-def test_a_second_save_within_a_second_is_sent_whatever_clock_the_disk_has(
+def test_a_second_save_within_a_second_is_uploaded_despite_disk_clock_skew(
     home: Person, there: Person
 ) -> None:
     vault = there.path / "vault"
@@ -191,7 +191,7 @@ def test_a_second_save_within_a_second_is_sent_whatever_clock_the_disk_has(
 
 @pytest.mark.parametrize("name", ["Ü/é.txt", "Ü/e\N{COMBINING ACUTE ACCENT}.txt"])
 @pytest.mark.parametrize("habit", ["decomposed"])
-def test_a_name_that_the_disk_lists_in_another_form_is_the_same(
+def test_a_name_listed_in_another_unicode_normalization_is_the_same_file(
     home: Person, there: Person, name: str
 ) -> None:
     home.make(name)
@@ -212,7 +212,7 @@ def test_a_name_that_the_disk_lists_in_another_form_is_the_same(
 
 
 @pytest.mark.parametrize("habit", ["no-sync"])
-def test_a_disk_that_cannot_sync_its_folders_is_kept_like_others(
+def test_a_disk_without_directory_fsync_is_synced_normally(
     home: Person, there: Person
 ) -> None:
     home.make("new/folder/file", "vault")
@@ -223,7 +223,7 @@ def test_a_disk_that_cannot_sync_its_folders_is_kept_like_others(
 
 
 @pytest.mark.parametrize("habit", ["one-case"])
-def test_a_folder_whose_name_changes_its_case_is_renamed_on_either_side(
+def test_a_case_only_directory_rename_is_synced_in_both_directions(
     home: Person, there: Person
 ) -> None:
     share(home, there, "notes/Deep/b.txt")
@@ -252,7 +252,7 @@ def test_directories_with_colliding_names_are_not_merged(home: Person, there: Pe
     assert visible(there) == ["New", "New/b", "notes", "notes/é.txt", "vault"]
 
 
-def test_a_second_write_to_a_mapped_page_is_sent(a: Person, b: Person) -> None:
+def test_a_second_write_to_a_memory_mapped_page_is_uploaded(a: Person, b: Person) -> None:
     with SafeRoot(a.path, "0" * 8) as root, root.folder() as top:
         if mounts.kind(top.handle) == "tmpfs":
             pytest.skip("a disk in memory never dates such a write")
@@ -299,7 +299,7 @@ def encrypting(a: Person, tmp_path: Path) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("encrypting")
-def test_a_folder_that_is_locked_is_deleted_for_nobody(a: Person, b: Person) -> None:
+def test_a_locked_encrypted_directory_is_not_treated_as_deleted(a: Person, b: Person) -> None:
     key, secret = unlock(a.path), a.path / "secret"
     secret.mkdir()
     control(secret, SET_POLICY, struct.pack("BBBB4x16s", 2, 1, 4, 3, key))
@@ -321,7 +321,7 @@ def test_a_folder_that_is_locked_is_deleted_for_nobody(a: Person, b: Person) -> 
     assert a.names == b.names
 
 
-def test_a_new_folder_that_may_not_be_read_is_a_problem_from_the_first_pass_on(
+def test_a_new_unreadable_directory_is_reported_from_the_first_pass(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def is_locked(handle: int) -> bool:
