@@ -49,7 +49,7 @@ def numbered(head: str, count: int) -> list[str]:
     return [f"{head}{number:02}" for number in range(count)]
 
 
-def test_a_new_file_is_opened_once_and_the_table_of_mounts_is_not_read_for_each(
+def test_a_new_file_is_opened_once_and_the_mount_table_is_not_read_per_file(
     a: Person, b: Person, opened: list[str]
 ) -> None:
     a.make(*numbered("folder/", 60))
@@ -74,7 +74,7 @@ def test_the_journal_is_read_once_for_all_passes(
     assert sum("FROM notes WHERE name <" in str(text) for text in read) == 1
 
 
-def test_batches_that_come_one_after_the_other_share_their_syncs(
+def test_consecutive_download_batches_share_their_fsyncs(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pull, "MAX_FILES", 10)
@@ -114,7 +114,7 @@ def test_large_files_are_read_and_transferred_once(
     assert are_equal(a, b)
 
 
-def test_of_a_large_file_that_was_edited_only_what_is_new_is_sent(
+def test_only_the_new_chunks_of_an_edited_large_file_are_uploaded(
     a: Person, big: bytes, opened: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("big", big)
@@ -128,7 +128,7 @@ def test_of_a_large_file_that_was_edited_only_what_is_new_is_sent(
 
 
 @pytest.mark.parametrize("edit", [b"edited", b""], ids=["edited", "touched"])
-def test_a_large_file_that_was_edited_in_place_is_not_read_while_others_wait(
+def test_a_large_file_edited_in_place_is_not_read_during_the_scan(
     a: Person, b: Person, big: bytes, opened: list[str], edit: bytes
 ) -> None:
     a.write("big", big[:1_000_000])
@@ -157,7 +157,7 @@ def test_a_large_file_with_only_a_new_fingerprint_is_not_a_new_version(
     assert (a.sync().changes, a.sync().changes, b.sync().changes) == (0, 0, 0)
 
 
-def test_a_large_file_that_changes_while_it_is_sent_is_not_sent_half(
+def test_a_large_file_that_changes_during_upload_is_not_committed_half_edited(
     a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("big", big)
@@ -201,7 +201,7 @@ def test_chunks_lost_before_the_commit_are_resent_durably(
 
 
 # Moves
-def test_a_renamed_folder_moves_no_content_costs_each_file_once_and_is_no_mass_deletion(
+def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.options = Options()
@@ -216,7 +216,7 @@ def test_a_renamed_folder_moves_no_content_costs_each_file_once_and_is_no_mass_d
     assert are_equal(a, b)
 
 
-def test_in_a_renamed_folder_only_what_was_edited_is_read(
+def test_only_edited_files_are_read_in_a_renamed_directory(
     a: Person, b: Person, opened: list[str]
 ) -> None:
     a.make(*numbered("before/", 5))
@@ -233,7 +233,7 @@ def test_in_a_renamed_folder_only_what_was_edited_is_read(
     assert are_equal(a, b)
 
 
-def test_a_moved_file_comes_and_goes_in_one_commit(
+def test_both_halves_of_a_move_are_in_the_same_commit(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.make(*numbered("before/", 15))
@@ -250,7 +250,7 @@ def test_a_moved_file_comes_and_goes_in_one_commit(
 
 
 # Commits
-def test_a_commit_waits_for_the_ledger_once(a: Person, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_commit_needs_one_durable_ledger_transaction(a: Person, monkeypatch: pytest.MonkeyPatch) -> None:
     a.make("file")
     a.sync()
     lasting, whole = [], Ledger.transaction
@@ -270,7 +270,7 @@ def test_a_commit_waits_for_the_ledger_once(a: Person, monkeypatch: pytest.Monke
     assert lasting[1] - lasting[0] == 5
 
 
-def test_a_commit_is_recorded_while_the_next_is_under_way_and_whatever_becomes_of_that(
+def test_a_commit_is_recorded_during_the_next_one_even_if_that_one_fails(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.sync()
