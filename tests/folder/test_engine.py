@@ -49,7 +49,7 @@ def test_edits_sync_both_ways_in_one_pass_and_win_over_deletions(a: Person, b: P
     assert are_equal(a, b)
 
 
-def test_a_byte_in_a_large_file_moves_a_chunk(a: Person, b: Person) -> None:
+def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(a: Person, b: Person) -> None:
     """Use the default transfer limits."""
     data = noise(12_000_000, 12)
     a.write("big", data)
@@ -86,7 +86,7 @@ def test_a_deletion_persists_although_the_creator_has_not_synced_since(
     assert a.names == b.names == ["other"]
 
 
-def test_a_folder_that_goes_here_while_something_in_it_is_deleted_stays_gone(
+def test_a_directory_deleted_locally_during_a_remote_deletion_in_it_stays_gone(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     share(a, b, "d/x", "d/y")
@@ -110,7 +110,7 @@ def test_a_file_may_become_a_folder_and_a_folder_a_file(a: Person, b: Person) ->
     assert b.status().conflicts == ()
 
 
-def test_a_folder_deleted_here_stays_for_what_is_new_in_it_there(a: Person, b: Person) -> None:
+def test_a_locally_deleted_directory_is_kept_for_new_remote_files_in_it(a: Person, b: Person) -> None:
     share(a, b, "d/old")
     a.delete("d")
     b.make("d/new")
@@ -137,7 +137,7 @@ def test_a_file_that_was_removed_and_restored_unchanged_can_be_edited(
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_whatever_two_people_do_nothing_is_lost_and_nothing_comes_back(
+def test_random_changes_by_two_users_lose_and_resurrect_nothing(
     a: Person, b: Person, seed: int
 ) -> None:
     model = Model([a, b], seed)
@@ -153,7 +153,7 @@ def test_whatever_two_people_do_nothing_is_lost_and_nothing_comes_back(
 
 
 # Directions and limits
-def test_a_folder_that_only_pulls_keeps_what_was_changed_in_it(a: Person, b: Person) -> None:
+def test_a_pull_only_folder_keeps_and_reports_its_local_changes(a: Person, b: Person) -> None:
     b.options = PULL
     share(a, b, "f", "g")
     b.write("f", "edited where nobody should")
@@ -214,7 +214,7 @@ def test_a_mass_deletion_changes_nothing_until_it_is_allowed(a: Person, b: Perso
     assert are_equal(a, b)
 
 
-def test_a_dry_run_says_what_it_would_do_and_does_nothing(a: Person, b: Person) -> None:
+def test_a_dry_run_reports_its_plan_and_changes_nothing(a: Person, b: Person) -> None:
     a.make("there")
     a.sync()
     b.make("here")
@@ -224,7 +224,7 @@ def test_a_dry_run_says_what_it_would_do_and_does_nothing(a: Person, b: Person) 
     assert a.sync().changes == 0
 
 
-def test_a_dry_run_leaves_the_temporary_files_of_a_sync_that_runs(a: Person) -> None:
+def test_a_dry_run_keeps_the_temporary_files_of_a_running_sync(a: Person) -> None:
     a.sync()
     with Ledger(a.ledger) as ledger:
         arriving = a.path / temp_names.staged_name(ledger.journal.tag)
@@ -233,7 +233,7 @@ def test_a_dry_run_leaves_the_temporary_files_of_a_sync_that_runs(a: Person) -> 
     assert arriving.exists()
 
 
-def test_the_event_loop_waits_neither_for_the_clock_of_the_disk_nor_for_the_ledger(
+def test_the_disk_clock_and_the_ledger_are_never_called_on_the_event_loop(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     in_loop = set[str]()
@@ -282,7 +282,7 @@ async def test_any_pass_that_finds_a_problem_fixed_clears_only_that_problem(a: P
         assert await look("d") == (["d/two"], {"three"})
 
 
-def test_a_folder_here_and_a_file_there_are_a_clash_that_is_left_alone(
+def test_a_local_directory_and_a_remote_file_of_one_name_are_reported_and_kept(
     a: Person, b: Person
 ) -> None:
     a.make("x")
@@ -304,7 +304,7 @@ OTHERS: dict[str, Callable[[Path], object]] = {
 
 
 @pytest.mark.parametrize("other", OTHERS)
-def test_a_folder_that_became_something_else_here_while_somebody_added_to_it(
+def test_replacing_a_directory_that_got_remote_additions_is_reported_as_a_clash(
     a: Person, b: Person, other: str
 ) -> None:
     share(a, b, "docs/plan/a", "docs/plan/b", "rest")
@@ -328,7 +328,7 @@ def test_a_folder_that_became_something_else_here_while_somebody_added_to_it(
     assert {path.name for path in (a.path / "docs").iterdir()} == {"mine", "plan"}
 
 
-def test_a_path_that_is_a_file_on_the_server_is_no_folder(a: Person, b: Person) -> None:
+def test_syncing_with_a_remote_path_that_is_a_file_fails(a: Person, b: Person) -> None:
     a.make("file")
     a.sync()
     b.remote += "/file"
