@@ -88,7 +88,7 @@ def test_git_open_on_two_machines_makes_no_conflicts_and_loses_no_commit(
     assert not a.copies + b.copies
 
 
-def test_two_commits_at_once_are_a_conflict_of_the_branch_alone(a: Person, b: Person) -> None:
+def test_concurrent_commits_conflict_only_in_the_branch_ref(a: Person, b: Person) -> None:
     commit(a, "two")
     commit(b, "three")
     tips = {git(who.path, "rev-parse HEAD") for who in (a, b)}
@@ -99,7 +99,7 @@ def test_two_commits_at_once_are_a_conflict_of_the_branch_alone(a: Person, b: Pe
         assert {who.read(copy), who.read(".git/refs/heads/main")} == tips
 
 
-def test_a_folder_that_only_pulls_shows_no_other_index(person: Make) -> None:
+def test_a_pull_only_folder_gets_no_conflict_copy_of_the_git_index(person: Make) -> None:
     a, b = person("a"), person("b", PULL)
     share(a, b, ".git/index")
     a.write(".git/index", "2")
@@ -127,7 +127,7 @@ def test_a_submodule_branch_is_never_treated_as_git_bookkeeping(person: Make) ->
     assert (a.sync().conflicts, b.sync().conflicts) == (0, 1)
 
 
-def test_fetching_and_tidying_up_on_two_machines_makes_no_conflict(
+def test_git_fetch_and_gc_on_two_machines_cause_no_conflict(
     a: Person, b: Person, c: Person
 ) -> None:
     begin(c)
@@ -141,7 +141,7 @@ def test_fetching_and_tidying_up_on_two_machines_makes_no_conflict(
         git(who.path, "gc -q")
 
 
-def test_what_was_stashed_on_two_machines_stays_listed(a: Person, b: Person) -> None:
+def test_stashes_made_on_two_machines_all_stay_listed(a: Person, b: Person) -> None:
     stashed = []
     for who in (a, a, b, b):
         who.write("one", f"work {len(stashed)}")
@@ -183,7 +183,7 @@ def copy(a: Person, person: Make) -> Person:
 
 @pytest.mark.parametrize("packed", ["nowhere", "here", "there", "both"])
 @pytest.mark.parametrize("the_copy", ["is old", "is ahead"])
-def test_the_branch_that_is_ahead_holds_whatever_the_dates(
+def test_the_branch_that_is_ahead_wins_regardless_of_timestamps(
     a: Person, copy: Person, the_copy: str, packed: str
 ) -> None:
     ahead, behind = (a, copy) if the_copy == "is old" else (copy, a)
