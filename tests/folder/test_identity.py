@@ -51,7 +51,7 @@ def test_links_follow_a_renamed_directory_and_not_the_new_one_under_its_name(
     assert a.texts == b.texts
 
 
-def test_a_directory_that_was_downloaded_is_told_from_a_new_one(a: Person, b: Person) -> None:
+def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(a: Person, b: Person) -> None:
     share(a, b, "delivery/photo")
     whole, photo = link(a, "delivery"), link(a, "delivery/photo")
     b.delete("delivery")
@@ -257,7 +257,7 @@ def test_a_restore_to_before_a_rename_brings_back_only_the_old_name(a: Person) -
     assert a.texts == {"d/old": "d/old"}
 
 
-def test_a_link_serves_nothing_new_that_came_through_a_node_that_never_heard_of_it(
+def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (here, there):
