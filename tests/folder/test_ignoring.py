@@ -82,7 +82,7 @@ def test_paths_ignored_by_any_version_of_an_ignore_file_are_not_uploaded(
     assert not {"my.key", "new.log", "new.key"} & on_server(person, WHOLE)
 
 
-async def test_rules_that_change_are_followed_at_once_while_watching(a: Person, b: Person) -> None:
+async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b: Person) -> None:
     a.write(FILE_NAME, "build/\n")
     a.make("build/deep/x", "docs/y")
     await a.synced()
@@ -142,7 +142,7 @@ def test_an_unreadable_ignore_file_blocks_its_directory_until_it_is_fixed(
     assert b.names == [FILE_NAME]
 
 
-def test_an_ignore_file_that_only_changed_here_is_followed_by_a_folder_that_only_pulls(
+def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(
     a: Person, b: Person
 ) -> None:
     b.options = PULL
@@ -177,7 +177,7 @@ def test_remote_changes_in_an_unreadable_directory_wait_while_others_sync(
     assert are_equal(a, b)
 
 
-def test_a_deleted_directory_with_excluded_files_stays_deleted_here_and_others_keep_them(
+def test_deleting_a_directory_keeps_its_excluded_files_on_other_clients(
     a: Person, b: Person
 ) -> None:
     a.options = Options(exclude=("*.raw",))
@@ -192,7 +192,7 @@ def test_a_deleted_directory_with_excluded_files_stays_deleted_here_and_others_k
 
 
 @pytest.mark.parametrize("is_synced_between", [True, False])
-def test_files_that_were_synced_before_they_were_ignored_do_not_go_with_their_folder(
+def test_files_synced_before_being_ignored_survive_deletion_of_their_directory(
     a: Person, b: Person, *, is_synced_between: bool
 ) -> None:
     share(b, a, "photos/may/1.raw", "photos/may/1.jpg", "photos/cache/1")
@@ -223,7 +223,7 @@ def test_newly_ignored_files_are_not_deleted_with_their_directory(a: Person, b: 
     assert b.held == ["d/1.raw"]
 
 
-async def test_included_files_in_folders_are_sent_at_once_while_watching(
+async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
     a: Person, b: Person
 ) -> None:
     a.options = Options(include=("*.txt",))
@@ -233,7 +233,7 @@ async def test_included_files_in_folders_are_sent_at_once_while_watching(
         await arrives(b, "docs/deep/x.txt", "2")
 
 
-def test_an_empty_folder_goes_as_soon_as_the_last_ignored_file_in_it_is_gone(
+def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
     a: Person, b: Person
 ) -> None:
     a.write(FILE_NAME, "*.o")
@@ -246,7 +246,7 @@ def test_an_empty_folder_goes_as_soon_as_the_last_ignored_file_in_it_is_gone(
     assert b.names == [FILE_NAME]
 
 
-def test_marks_of_open_programs_and_our_own_leftovers_stay_on_their_machine(
+def test_lock_files_and_temporary_files_are_ignored_by_default(
     a: Person, b: Person
 ) -> None:
     a.make(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
