@@ -14,7 +14,7 @@ def seen(*files: tuple[str, str], copies: dict[str, set[str]] | None = None) -> 
     return Seen({path: Leaf("file", content) for path, content in files}, copies or {}, [])
 
 
-def test_what_was_written_must_be_where_it_was_brought_and_nothing_else_anywhere() -> None:
+def test_the_model_reports_lost_content_and_foreign_bytes_or_paths() -> None:
     model = Model()
     model.born(A, "x")
     assert model.wrong(seen(("x", A), ("y", C))) == [f"foreign bytes: {C} at y"]
@@ -24,7 +24,7 @@ def test_what_was_written_must_be_where_it_was_brought_and_nothing_else_anywhere
     assert model.wrong(seen(("x", A), copies={"x": {B}})) == []
 
 
-def test_what_somebody_saw_and_overwrote_need_not_be_anywhere_and_must_not_come_back() -> None:
+def test_overwritten_content_may_be_missing_and_must_not_be_resurrected() -> None:
     model = Model()
     model.born(A, "x")
     model.ended(A, "x")
@@ -37,7 +37,7 @@ def test_what_somebody_saw_and_overwrote_need_not_be_anywhere_and_must_not_come_
     assert model.wrong(seen(("x", B))) == model.wrong(seen(("x", A), copies={"x": {B}})) == []
 
 
-def test_what_arrives_in_a_folder_that_was_just_thrown_away_may_come_again_or_not(
+def test_a_file_arriving_in_a_just_deleted_directory_may_or_may_not_return(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "f0").mkdir()
@@ -52,7 +52,7 @@ def test_what_arrives_in_a_folder_that_was_just_thrown_away_may_come_again_or_no
     assert model.wrong(seen(("d/e/late", A))) == model.wrong(seen()) == []
 
 
-def test_what_arrives_in_a_renamed_folder_arrives_under_its_new_name() -> None:
+def test_files_in_a_renamed_directory_are_expected_under_the_new_name() -> None:
     model = Model()
     model.born(A, "d/x")
     model.moved("d", "e")
@@ -61,7 +61,7 @@ def test_what_arrives_in_a_renamed_folder_arrives_under_its_new_name() -> None:
     assert model.wrong(seen(("f/x", A))) == [f"foreign path: {A} at f/x"]
 
 
-def test_the_story_of_what_is_wrong_is_what_was_done_to_it() -> None:
+def test_the_history_of_an_error_lists_only_actions_on_that_content() -> None:
     model = Model()
     model.note("f0", f"write x {A}")
     model.note("f1", f"write y {B}")
@@ -69,7 +69,7 @@ def test_the_story_of_what_is_wrong_is_what_was_done_to_it() -> None:
     assert line.endswith(f"f0 write x {A}")
 
 
-def test_the_story_of_a_content_has_what_happened_to_whole_folders_with_it() -> None:
+def test_the_history_of_content_includes_its_creation_and_removal() -> None:
     model = Model()
     model.born(A, "d/x")
     model.born(B, "d/y")
@@ -78,7 +78,7 @@ def test_the_story_of_a_content_has_what_happened_to_whole_folders_with_it() -> 
     assert [line.split()[1] for line in story] == ["written:", "ended:"]
 
 
-def test_a_copy_that_became_a_file_of_its_own_may_have_copies_of_its_own() -> None:
+def test_a_conflict_copy_that_became_a_file_may_have_its_own_copies() -> None:
     model = Model()
     copy = "x (conflict 6aaa 2026-12-18 17-27-06) 2"
     model.born(A, original_of(copy))
