@@ -54,7 +54,9 @@ def test_a_file_restored_by_another_client_is_not_deleted_again(
     assert a.texts == b.texts == {"x": text}
 
 
-def test_a_recreated_identical_file_survives_a_deletion_of_the_old_one(a: Person, b: Person) -> None:
+def test_a_recreated_identical_file_survives_a_deletion_of_the_old_one(
+    a: Person, b: Person
+) -> None:
     a.write("__init__.py", "")
     sync(a, b)
     b.delete("__init__.py")
@@ -408,7 +410,9 @@ def test_an_incomplete_directory_listing_deletes_nothing(
     assert a.held == b.held == ["a", "b", "d/c"]
 
 
-def test_a_conflict_copy_missing_from_a_listing_is_not_treated_as_deleted(a: Person, b: Person) -> None:
+def test_a_conflict_copy_missing_from_a_listing_is_not_treated_as_deleted(
+    a: Person, b: Person
+) -> None:
     a.write("a", "by a")
     b.write("a", "by b")
     sync(a, b, a)

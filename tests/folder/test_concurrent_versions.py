@@ -36,9 +36,7 @@ def test_with_conflicts_newest_the_losing_client_downloads_the_winner(
 
 
 @pytest.mark.usefixtures("newest")
-def test_with_conflicts_newest_an_older_file_loses_on_its_first_sync(
-    a: Person, b: Person
-) -> None:
+def test_with_conflicts_newest_an_older_file_loses_on_its_first_sync(a: Person, b: Person) -> None:
     a.write("f.txt", "newer")
     b.write("f.txt", "older")
     os.utime(b.path / "f.txt", ns=(1, 1))

@@ -43,7 +43,9 @@ def is_settled(texts: dict[str, str], *people: Person) -> bool:
     return all((who.texts, who.status().conflicts) == (texts, ()) for who in people)
 
 
-def test_both_clients_get_both_versions_and_conflict_copies_do_not_multiply(a: Person, b: Person) -> None:
+def test_both_clients_get_both_versions_and_conflict_copies_do_not_multiply(
+    a: Person, b: Person
+) -> None:
     edit_at_once(a, b)
     a.sync()
     assert b.sync().conflicts == 1
@@ -68,7 +70,9 @@ def test_identical_edits_and_files_named_like_copies_are_not_conflicts(
     assert are_equal(a, b)
 
 
-def test_an_edit_wins_over_a_concurrent_deletion_without_a_conflict_copy(a: Person, b: Person) -> None:
+def test_an_edit_wins_over_a_concurrent_deletion_without_a_conflict_copy(
+    a: Person, b: Person
+) -> None:
     share(a, b, "f")
     url = f"/files{a.remote}/f"
     etag = a.ask("HEAD", url).headers["etag"]
@@ -92,9 +96,7 @@ def sync_at_once(*people: Person) -> None:
         list(threads.map(Person.sync, people))
 
 
-def test_concurrent_uploads_conflict_only_if_their_contents_differ(
-    a: Person, b: Person
-) -> None:
+def test_concurrent_uploads_conflict_only_if_their_contents_differ(a: Person, b: Person) -> None:
     for who in (a, b):
         who.make("a runs it", "b runs it")
         who.write("plan", f"of {who.path.parent.name}")
@@ -129,7 +131,9 @@ def test_an_edit_just_before_identical_versions_are_merged_is_kept(
 
 
 # One user acts on a conflict
-def test_editing_a_conflict_copy_updates_its_version_and_not_the_main_file(a: Person, b: Person) -> None:
+def test_editing_a_conflict_copy_updates_its_version_and_not_the_main_file(
+    a: Person, b: Person
+) -> None:
     contend(a, b)
     a.write(a.copies[0], "by a, better")
     sync(a, b, a)
@@ -199,9 +203,7 @@ def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
 
 
 # Several users act on a conflict concurrently
-def test_opposite_concurrent_resolutions_do_not_lose_both_versions(
-    a: Person, b: Person
-) -> None:
+def test_opposite_concurrent_resolutions_do_not_lose_both_versions(a: Person, b: Person) -> None:
     contend(a, b)
     a.delete(*a.copies)
     b.delete("f.txt")
@@ -249,7 +251,9 @@ def test_three_different_concurrent_resolutions_do_not_lose_all_versions(
     assert a.held == b.held == c.held != []
 
 
-def test_each_of_three_versions_survives_if_some_user_kept_it(a: Person, b: Person, c: Person) -> None:
+def test_each_of_three_versions_survives_if_some_user_kept_it(
+    a: Person, b: Person, c: Person
+) -> None:
     contend(a, b, c)
     copies = {a.read(name): name for name in a.copies}
     b.delete("f.txt")

@@ -219,7 +219,9 @@ def test_a_confirmation_survives_an_interrupted_run(a: Person, b: Person) -> Non
     assert b.held == NOTES
 
 
-def test_a_client_with_the_guard_disabled_confirms_no_deletions_for_others(b: Person, c: Person) -> None:
+def test_a_client_with_the_guard_disabled_confirms_no_deletions_for_others(
+    b: Person, c: Person
+) -> None:
     share(c, b, *PHOTOS, *NOTES)
     c.delete("photos")
     c.sync()

@@ -212,9 +212,7 @@ def test_a_name_listed_in_another_unicode_normalization_is_the_same_file(
 
 
 @pytest.mark.parametrize("habit", ["no-sync"])
-def test_a_disk_without_directory_fsync_is_synced_normally(
-    home: Person, there: Person
-) -> None:
+def test_a_disk_without_directory_fsync_is_synced_normally(home: Person, there: Person) -> None:
     home.make("new/folder/file", "vault")
     home.delete("notes/é.txt")
     home.sync()

@@ -250,7 +250,9 @@ def test_both_halves_of_a_move_are_in_the_same_commit(
 
 
 # Commits
-def test_each_commit_needs_one_durable_ledger_transaction(a: Person, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_commit_needs_one_durable_ledger_transaction(
+    a: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
     a.make("file")
     a.sync()
     lasting, whole = [], Ledger.transaction

@@ -49,7 +49,9 @@ def test_edits_sync_both_ways_in_one_pass_and_win_over_deletions(a: Person, b: P
     assert are_equal(a, b)
 
 
-def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(a: Person, b: Person) -> None:
+def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(
+    a: Person, b: Person
+) -> None:
     """Use the default transfer limits."""
     data = noise(12_000_000, 12)
     a.write("big", data)
@@ -110,7 +112,9 @@ def test_a_file_may_become_a_folder_and_a_folder_a_file(a: Person, b: Person) ->
     assert b.status().conflicts == ()
 
 
-def test_a_locally_deleted_directory_is_kept_for_new_remote_files_in_it(a: Person, b: Person) -> None:
+def test_a_locally_deleted_directory_is_kept_for_new_remote_files_in_it(
+    a: Person, b: Person
+) -> None:
     share(a, b, "d/old")
     a.delete("d")
     b.make("d/new")

@@ -51,7 +51,9 @@ def test_links_follow_a_renamed_directory_and_not_the_new_one_under_its_name(
     assert a.texts == b.texts
 
 
-def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(a: Person, b: Person) -> None:
+def test_a_downloaded_directory_is_distinguished_from_a_recreated_one(
+    a: Person, b: Person
+) -> None:
     share(a, b, "delivery/photo")
     whole, photo = link(a, "delivery"), link(a, "delivery/photo")
     b.delete("delivery")

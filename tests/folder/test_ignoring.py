@@ -142,9 +142,7 @@ def test_an_unreadable_ignore_file_blocks_its_directory_until_it_is_fixed(
     assert b.names == [FILE_NAME]
 
 
-def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(
-    a: Person, b: Person
-) -> None:
+def test_a_pull_only_folder_follows_local_changes_to_its_ignore_file(a: Person, b: Person) -> None:
     b.options = PULL
     b.write(FILE_NAME, "x\n")
     share(a, b, "x/1")
@@ -246,9 +244,7 @@ def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
     assert b.names == [FILE_NAME]
 
 
-def test_lock_files_and_temporary_files_are_ignored_by_default(
-    a: Person, b: Person
-) -> None:
+def test_lock_files_and_temporary_files_are_ignored_by_default(a: Person, b: Person) -> None:
     a.make(".~lock.x.odt#", "~$x.docx", ".x.txt.swp", ".git/index.lock", ".git/refs/heads/x.lock")
     share(a, b, "x.lock", ".aeorsync-tmp-0123abcd-s-0123456789abcdef")
     assert b.held == ["x.lock"]

@@ -21,7 +21,9 @@ def sync_well(*people: Person) -> None:
         assert who.sync().failures == ()
 
 
-def test_a_key_limited_to_the_synced_folder_is_sufficient(a: Person, b: Person, big: bytes) -> None:
+def test_a_key_limited_to_the_synced_folder_is_sufficient(
+    a: Person, b: Person, big: bytes
+) -> None:
     limit(b)
     a.write("large", big[:1_000_000])
     a.make("d/x", "d/y")

@@ -41,7 +41,7 @@ TODAY = {"1": "new 1", "3": "new 3", "5": "5", "made": "made"}
 
 
 @pytest.mark.usefixtures("yesterday")
-def test_without_its_ledger_nothing_is_deleted_or_sent_again(a: Person, b: Person) -> None:
+def test_after_ledger_loss_nothing_is_deleted_or_uploaded_again(a: Person, b: Person) -> None:
     a.ledger.unlink()
     a.write("meanwhile", "")
     outcome = a.sync()
@@ -52,7 +52,7 @@ def test_without_its_ledger_nothing_is_deleted_or_sent_again(a: Person, b: Perso
 
 
 @pytest.mark.parametrize("files", ["of today", "of yesterday"])
-def test_a_ledger_of_yesterday_gets_the_news(
+def test_a_client_with_an_outdated_ledger_catches_up(
     a: Person, b: Person, yesterday: Person, files: str
 ) -> None:
     if files == "of yesterday":
@@ -64,7 +64,7 @@ def test_a_ledger_of_yesterday_gets_the_news(
     assert a.texts == b.texts == TODAY
 
 
-def test_a_ledger_of_yesterday_with_edits_of_today_that_nobody_has_heard_of(
+def test_unsynced_edits_survive_restoring_an_outdated_ledger(
     a: Person, b: Person, yesterday: Person
 ) -> None:
     a.write("5", "newer 5")
@@ -109,7 +109,7 @@ def test_a_missing_folder_deletes_nothing_and_resumes_at_its_new_path(
     assert a.held == b.held == ["1", "made"]
 
 
-def test_a_failing_disk_is_noticed_where_the_file_system_as_a_whole_does_not_tell(
+def test_a_disk_error_is_detected_on_kernels_whose_syncfs_reports_none(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
     a.make(*"0123456789")
