@@ -151,7 +151,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             assert b.ask("GET", "/files/y").status_code == 404
             b.stop()
             (b.data / "node.pem").unlink()
-            time.sleep(1)  # a key is told from an older one by the second it was made in
+            time.sleep(1)  # keys are ordered by their creation time in whole seconds
             b.start()
             await_links(a, b)
             settle(a, b)

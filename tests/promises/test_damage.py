@@ -1,8 +1,8 @@
-"""Damage of every file of a data folder: never a wrong byte, and `verify` finds it all.
+"""A damaged data folder never yields a wrong byte, and `verify` finds all the damage.
 
-Each case damages a copy of one folder and asks: what does opening say; is every byte that is read
-the right one; does `verify` find something, unless all that the folder says is as it was; and once
-a peer has given back what it has, is everything there and sound?
+Each case damages a copy of one folder and checks four things: the error on opening it, that every
+byte read is correct, that `verify` reports a finding unless the stored data is unchanged, and that
+everything is intact again after a repair from a peer.
 """
 
 import os
@@ -54,7 +54,7 @@ def sound(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, byt
 
 
 def rows_of(folder: Path) -> dict[str, list[object]]:
-    """All that the database says, but for what decides nothing."""
+    """Return all rows of the database, without the columns that affect no decision."""
     found: dict[str, list[object]] = {}
     with closing(sqlite3.connect(folder / "meta.sqlite3")) as db:
         for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table'"):
@@ -81,12 +81,12 @@ def records_of(folder: Path) -> dict[str, bytes]:
 
 @cache
 def said_by_the_sound(folder: Path) -> tuple[dict[str, list[object]], dict[str, bytes]]:
-    """Returns what a folder says that no test changes."""
+    """Return the rows and pack records of the intact folder, which no test changes."""
     return rows_of(folder), records_of(folder)
 
 
 def is_as_it_was(folder: Path, sound: Path) -> bool:
-    """Whether the folder says just what the sound one does."""
+    """Whether the folder stores exactly the same data as the intact one."""
     rows, records = said_by_the_sound(sound)
     try:
         return rows_of(folder) == rows and records_of(folder) == records
@@ -95,7 +95,7 @@ def is_as_it_was(folder: Path, sound: Path) -> bool:
 
 
 def damaged(file: Path, source: Random) -> str:
-    """Do something to a file at random; returns what."""
+    """Damage a file at random, and return a description of the damage."""
     body = bytearray(file.read_bytes())
     at = source.randrange(len(body))
     what = source.choice(("flip", "flip", "flip", "zero", "truncate", "garbage", "append"))
@@ -115,17 +115,17 @@ def damaged(file: Path, source: Random) -> str:
 
 
 def wrong_reads(repository: Repository, truth: dict[str, bytes]) -> list[str]:
-    """Paths at which something else is read than what was written."""
+    """Return the paths whose content differs from what was written."""
     wrong = []
     for path, body in truth.items():
-        with suppress(AeorError):  # of which each is refused
+        with suppress(AeorError):  # a refused read is acceptable
             if get(repository, path) != body:
                 wrong.append(path)
     return wrong
 
 
 def look(folder: Path, truth: dict[str, bytes]) -> str | None:
-    """What opening or `verify` says of a folder; None when it finds it sound."""
+    """Return the problem that opening or `verify` reports, or None for an intact folder."""
     try:
         repository = open_folder(DataFolder(folder), 1)
     except StartupError as error:
@@ -327,7 +327,7 @@ def test_a_damaged_signing_key_is_never_replaced_by_a_new_one(tmp_path: Path, na
         load_or_create_key(folder, repository)
     assert refused.value.exit_code == 5
     assert "nothing was changed" in refused.value.message
-    # What it says, done.
+    # Follow the advice in the message.
     shutil.rmtree(tmp_path / "signing.key", ignore_errors=True)
     folder.save_signing_key(key)
     assert load_or_create_key(folder, repository) == key

@@ -1,7 +1,7 @@
-"""Disks that are full, can only be read, or fail for a while; too many open files.
+"""Disks that are full, read-only or temporarily failing, and too many open files.
 
-Writes are refused with a clear text, reads go on, nothing that was acknowledged is lost, and the
-node goes on by itself, in the same process, when the cause is gone.
+Writes are refused with a clear message, reads continue, and no acknowledged write is lost. The
+node recovers automatically, without a restart, once the cause is gone.
 """
 
 import errno
@@ -39,7 +39,7 @@ NO_ROOM = (
 
 
 class SmallDisk:
-    """A folder with little room: a file system of its own, where we may mount one."""
+    """A folder with little free space: a separate file system, if we may mount one."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir()
@@ -49,14 +49,14 @@ class SmallDisk:
         self.is_mounted = done.returncode == 0
 
     def fill(self, node: NodeProcess | FolderProcess) -> None:
-        """Leave no room; without a file system of its own, by a limit to the size of files."""
+        """Use up the free space. Without a separate file system, limit the file size."""
         if self.is_mounted:
             fill(self.folder / "filler")
         else:
             limit(node, resource.RLIMIT_FSIZE, 1)
 
     def empty(self, node: NodeProcess | FolderProcess) -> None:
-        """Make room again."""
+        """Free the space again."""
         if self.is_mounted:
             (self.folder / "filler").unlink()
         else:
@@ -68,7 +68,7 @@ class SmallDisk:
 
 
 def limit(node: NodeProcess | FolderProcess, what: int, most: int | None) -> None:
-    """Change what a running node may have; None: all it might."""
+    """Set a resource limit of a running process. None means the hard limit."""
     assert node.process is not None
     hard = resource.prlimit(node.process.pid, what)[1]
     resource.prlimit(node.process.pid, what, (hard if most is None else most, hard))
@@ -82,7 +82,7 @@ def disk(tmp_path: Path) -> Iterator[SmallDisk]:
 
 
 def statuses(client: httpx.Client, paths: dict[str, bytes]) -> Counter[int]:
-    """Read everything; each answer is right or a refusal."""
+    """Read all files and count the statuses. Each response is correct or an error."""
     found: Counter[int] = Counter()
     for path, body in paths.items():
         answer = client.get(f"/files/{path}")
@@ -92,7 +92,7 @@ def statuses(client: httpx.Client, paths: dict[str, bytes]) -> Counter[int]:
 
 
 def fill_up(client: httpx.Client, kept: dict[str, bytes]) -> list[str]:
-    """Write until, and while, it is refused; returns what is said then."""
+    """Write a number of files to the full disk, and return the error messages."""
     said = []
     for number in range(12):
         body = os.urandom(50_000)
@@ -148,7 +148,7 @@ def test_connections_leave_the_node_the_files_it_needs(tmp_path: Path) -> None:
         reading = Reading(clients, kept)
         assert set(reading.found) <= {200, 201}, reading.refusals[:3]
         assert sum(reading.found.values()) == 12 * 21
-        # The idlest of the crowd makes room, when it has been idle for a second.
+        # The longest-idle connection is closed to make room, once it has been idle for a second.
         with node.client() as late:
             wait_until(lambda: _answers(late))
         for connection in crowd:
@@ -174,7 +174,7 @@ def test_too_many_open_files_cost_nothing_that_is_under_way(tmp_path: Path, spar
             clients[number % 12].put(f"/files/{path}", content=body).raise_for_status()
         node.kill()
         node.start()
-        # Connected, and nothing else opened yet: no pack, no connection of a thread.
+        # The clients are connected, but no pack or per-thread database connection is open yet.
         for client in clients:
             client.get("/system/health").raise_for_status()
         is_open = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
@@ -194,7 +194,7 @@ def test_too_many_open_files_cost_nothing_that_is_under_way(tmp_path: Path, spar
 
 
 class Reading:
-    """All clients read everything at once, and each writes a file; waits until they are done."""
+    """Makes all clients concurrently read every file and write one, and waits for them."""
 
     def __init__(self, clients: list[httpx.Client], kept: dict[str, bytes]) -> None:
         self.kept = kept
@@ -224,7 +224,7 @@ class Reading:
 
 
 def _again(ask: Callable[[], httpx.Response]) -> httpx.Response:
-    """Ask, on another connection where the one that was idle had to make room, as clients do."""
+    """Send a request, and retry as clients do if the node closed the idle connection."""
     for _ in range(100):
         with suppress(httpx.TransportError):
             return ask()

@@ -1,4 +1,4 @@
-"""A folder client whose own disk is full or can only be read goes on by itself when it is not."""
+"""A sync client recovers automatically after its own disk was full or read-only."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -28,7 +28,7 @@ def disk(tmp_path: Path) -> Iterator[SmallDisk]:
 
 
 class Folder:
-    """A folder that is kept, and the place on the server it is kept equal to."""
+    """A synced folder and its path on the server."""
 
     def __init__(self, node: NodeProcess, work: Path, name: str) -> None:
         self.node = node
@@ -50,7 +50,7 @@ class Folder:
     def here(self) -> dict[str, bytes]:
         found = {}
         for path in self.process.root.iterdir():
-            # What had a temporary name may have another one by now.
+            # A file with a temporary name may have been renamed by now.
             with suppress(FileNotFoundError):
                 if path.is_file():
                     found[path.name] = path.read_bytes()
@@ -70,7 +70,7 @@ def goes_on(folder: Folder, fill: Callable[[], None], empty: Callable[[], None])
         fill()
         new = folder.put(6)
         wait_until(folder.problems, 60)
-        # Whole files or none; nothing that was there is gone, on either side.
+        # No file is partial, and no existing file is gone on either side.
         here = folder.here()
         assert old.items() <= here.items() <= (old | new).items()
         assert folder.names_there() == {*old, *new}

@@ -1,4 +1,4 @@
-"""One node of a cluster has a small disk, and others fill it: an ordinary day."""
+"""One node of a cluster has a small disk, which peers and other programs fill."""
 
 import subprocess
 import sys
@@ -26,7 +26,7 @@ def small(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture
 def nodes(tmp_path: Path, small: Path) -> Iterator[tuple[NodeProcess, NodeProcess]]:
-    """Two that are linked, the second on the small disk."""
+    """Two connected nodes, the second on the small disk."""
     flags = ("--sync-interval", "2")
     with NodeProcess(tmp_path / "a", *flags) as a:
         joining = ("--join", a.url, "--join-token", a.key or "")
@@ -112,7 +112,7 @@ def test_clients_of_a_full_server_hear_it_at_once_and_go_on_with_all_else(
         assert done.returncode == 31, done.stderr
         assert "problem big: the server refused it: no room on the disk" in done.stdout
         assert [entry.name for entry in client.list("/f")] == ["small"]
-        with node.client() as http:  # nothing of what does not fit was taken
+        with node.client() as http:  # no part of the oversized file was stored
             assert http.get("/system/stats").json()["sizes"]["chunk_bytes"] < 1_000_000
             fill(small / "others")
             (folder / "small").unlink()

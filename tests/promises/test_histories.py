@@ -1,4 +1,7 @@
-"""What people see in three folders is explained by who had seen what: a few of many histories."""
+"""Three folders end in a state that is consistent with what each user had seen.
+
+These tests run a small sample of the possible histories.
+"""
 
 import json
 import random
@@ -28,7 +31,7 @@ def test_what_failed_once_never_does_again(base: Path, file: Path) -> None:
     assert judge(base / "run", json.loads(file.read_text())).wrong == []
 
 
-# The judge
+# Tests of the checker
 
 
 def seen(*shown: tuple[str, str], copies: dict[str, set[str]] | None = None) -> Seen:

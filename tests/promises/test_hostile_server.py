@@ -1,5 +1,7 @@
-"""A server that means harm, class by class of what has hurt others: nothing leaves its folder,
-nothing is believed unchecked, nothing takes more than its share, and the honest rest goes on.
+"""A sync client against a malicious server, by classes of known vulnerabilities.
+
+The client writes nothing outside its folder, verifies all data, limits its use of resources, and
+still syncs the valid files.
 """
 
 import os
@@ -37,9 +39,9 @@ def victim(tmp_path: Path) -> Iterator[Victim]:
 
 
 def tell(victim: Victim, **changes: Any) -> None:  # JSON
-    """What the server tells next; an honest file among it."""
+    """Set the next changes that the server reports, and add one valid file."""
     files = [*changes.pop("files_added", []), a_file("/honest")]
-    # All it has at first, what is new after that.
+    # The first response is a full listing. Later ones are incremental.
     is_first = not victim.server.asked
     victim.server.told += 1
     root = f"c{victim.server.told}"
@@ -50,7 +52,7 @@ def troubles(victim: Victim) -> dict[str, ProblemReason]:
     return {event.path: event.why for event in victim.events if isinstance(event, Problem)}
 
 
-# A: links on the way
+# A: symlinks in the path
 
 
 def test_a_file_below_a_link_that_came_with_it_is_not_written(victim: Victim) -> None:
@@ -98,7 +100,7 @@ def test_a_link_of_a_local_user_in_place_of_a_folder_leads_nowhere(victim: Victi
 
 
 def test_a_folder_that_is_swapped_for_a_link_all_the_time_leads_nowhere(victim: Victim) -> None:
-    """Class A: rsync CVE-2026-53784 to -53803: between the look and the act."""
+    """Class A: rsync CVE-2026-53784 to -53803: a race between check and use."""
     (victim.folder / "d/inner").mkdir(parents=True)
     done = threading.Event()
 
@@ -111,7 +113,7 @@ def test_a_folder_that_is_swapped_for_a_link_all_the_time_leads_nowhere(victim: 
                 place.unlink()
                 away.rename(place)
             except OSError:
-                # The client made the folder anew meanwhile: that is its right.
+                # The client may have created the folder again in the meantime.
                 if away.exists() and not place.is_symlink():
                     for path in sorted(away.rglob("*"), reverse=True):
                         path.rmdir() if path.is_dir() else path.unlink()
@@ -160,15 +162,15 @@ def test_a_file_with_another_name_outside_is_replaced_and_not_written_to(victim:
     victim.server.bodies = [BODY, b"new!!!"]
     victim.server.sent.clear()
     victim.sync()
-    victim.server.sent.clear()  # what is in the folder is the user's, and may be sent
+    victim.server.sent.clear()  # files in the folder belong to the user, and may be uploaded
     assert (victim.outside / "secret").read_text() == "sentinel"
 
 
-# B: names that lead elsewhere; C: names that are ours, or look alike
+# B: path traversal. C: reserved and look-alike names
 
 
 DEEP = "d/" * 2048 + "x"
-"""A pass takes seconds for the folders on its way, so it is tried once."""
+"""A pass takes seconds for this many parent folders, so the path is tested only once."""
 BAD = [
     name.text
     for name in NAMES
@@ -205,7 +207,7 @@ def test_a_path_of_too_many_folders_stops_nothing(victim: Victim) -> None:
 
 
 def test_names_of_our_own_are_taken_from_nobody(victim: Victim) -> None:
-    """Class C: git CVE-2014-9390, CVE-2019-1352: aliases of names with a meaning."""
+    """Class C: git CVE-2014-9390, CVE-2019-1352: aliases of reserved names."""
     ours = [
         "/.aeorsync-tmp-01234567-s-0123456789abcdef",
         "/.AEORSYNC-TMP-01234567-d-0123456789abcdef",
@@ -218,7 +220,7 @@ def test_names_of_our_own_are_taken_from_nobody(victim: Victim) -> None:
 
 
 def test_names_that_only_look_alike_are_all_kept(victim: Victim) -> None:
-    """Class C: what differs by case or by Unicode's normal form is told or kept, never merged."""
+    """Class C: names that differ only in case or Unicode normalization are never merged."""
     alike = {"A": b"1", "a": b"2", "\u00e9": b"3", "e\u0301": b"4", "a.": b"5", "a ": b"6"}
     victim.server.bodies = [BODY, *alike.values()]
     tell(victim, files_added=[a_file(f"/{name}", body) for name, body in alike.items()])
@@ -250,7 +252,7 @@ def test_impossible_numbers_are_refused_or_harmless(victim: Victim, field: str) 
 
 @pytest.mark.parametrize("field", ["size", "mtime_ns", "node_id", "updated_at"])
 def test_impossible_numbers_of_a_loser_are_refused_or_harmless(victim: Victim, field: str) -> None:
-    """Class E: the same for the versions that nobody sees."""
+    """Class E: the same for the losing versions of a conflict."""
     for number in NUMBERS:
         loser = {
             "version": "8-1",
@@ -272,7 +274,7 @@ def test_impossible_numbers_of_a_loser_are_refused_or_harmless(victim: Victim, f
 
 
 def test_a_file_of_more_chunks_than_its_size_takes_no_memory(victim: Victim) -> None:
-    """Class E, F: a few bytes by their size, and ten gigabytes by their list."""
+    """Class E, F: a small declared size, but a chunk list of ten gigabytes."""
     big = bytes(262_144)
     victim.server.bodies = [BODY, big]
     for size in (1, len(big), 40 << 20):
@@ -283,7 +285,7 @@ def test_a_file_of_more_chunks_than_its_size_takes_no_memory(victim: Victim) -> 
         assert time.process_time() - began < 20
         assert troubles(victim) == {"bomb": ProblemReason.MISSING_CONTENT}
         left = [path for path in victim.folder.iterdir() if path.name != "honest"]
-        # What came of a large file stays under a name of ours, to be gone on with.
+        # A partial download of a large file stays under a temporary name, so that it can resume.
         assert sum(path.stat().st_size for path in left) <= size
         assert all(path.name.startswith(temp_names.PREFIX) for path in left)
 
@@ -324,7 +326,7 @@ def test_a_whole_that_does_not_match_its_hash_is_not_taken(victim: Victim) -> No
 
 
 def test_a_listing_that_goes_on_where_it_was_is_refused(victim: Victim) -> None:
-    """Class F: pages without end."""
+    """Class F: endless pagination."""
     victim.server.pages = [a_page(more=True, files_added=[a_file("/a")])]
     victim.server.repeats = True
     with pytest.raises(BadRequestError):
@@ -333,7 +335,7 @@ def test_a_listing_that_goes_on_where_it_was_is_refused(victim: Victim) -> None:
 
 
 def test_what_is_no_shape_of_ours_ends_a_pass_with_an_error_of_ours(victim: Victim) -> None:
-    """Class E, F: answers that are something else."""
+    """Class E, F: responses of the wrong shape."""
     pages: tuple[Any, ...] = (
         [],
         None,
@@ -356,7 +358,7 @@ def test_what_is_no_shape_of_ours_ends_a_pass_with_an_error_of_ours(victim: Vict
     assert victim.names() == ["honest"]
 
 
-# G: what acts on whoever reads it
+# G: text that affects whatever reads or displays it
 
 
 def test_the_target_of_a_link_is_text_that_a_disk_can_hold(victim: Victim) -> None:
@@ -369,7 +371,7 @@ def test_the_target_of_a_link_is_text_that_a_disk_can_hold(victim: Victim) -> No
 
 
 def test_what_is_told_to_people_never_acts_on_a_terminal(victim: Victim) -> None:
-    """Class G: croc, Mutagen: escapes and marks that turn text around, in names."""
+    """Class G: croc, Mutagen: escape sequences and bidirectional marks in names."""
     names = ["\u202egnp.exe", "a\u200bb", "\u2066x", "a\u2028b"]
     tell(victim, files_added=[a_file(f"/{name}", b"bad") for name in names])
     victim.sync()
@@ -378,7 +380,7 @@ def test_what_is_told_to_people_never_acts_on_a_terminal(victim: Victim) -> None
     assert all(event.message.isprintable() for event in found)
 
 
-# H: more is deleted than anybody wants
+# H: unintended mass deletion
 
 
 @pytest.mark.parametrize("way", ["a listing of nothing", "every path told as gone"])
@@ -402,18 +404,18 @@ def test_a_server_that_deletes_everything_is_not_followed(victim: Victim, way: s
 
 
 def test_what_a_server_says_of_files_it_never_had_deletes_none_of_ours(victim: Victim) -> None:
-    """Class H: a deletion of what was never agreed on."""
+    """Class H: a deletion of a file that is not in the synced state."""
     (victim.folder / "mine").write_text("mine")
     tell(victim, files_deleted=[{"path": "/mine"}])
     victim.sync()
     assert (victim.folder / "mine").read_text() == "mine"
 
 
-# A hostile local user: what lies in the folder
+# A malicious local user: special files in the folder
 
 
 def test_what_is_no_file_is_left_alone_and_stops_nothing(victim: Victim) -> None:
-    """Class A, F: FIFOs, sockets, devices: nothing is opened that would block, or answer."""
+    """Class A, F: FIFOs, sockets and devices, which could block, are never opened."""
     os.mkfifo(victim.folder / "fifo")
     place = socket.socket(socket.AF_UNIX)
     old = Path.cwd()
@@ -450,7 +452,7 @@ def test_bits_that_lend_rights_never_travel(victim: Victim) -> None:
 
 
 def test_names_that_no_server_takes_stay_and_are_told(victim: Victim) -> None:
-    """Class G: a disk holds any bytes; what cannot travel is told, and the rest goes."""
+    """Class G: names that cannot be synced are reported, and the other files are uploaded."""
     made = [name for name in NAMES if name.on_disk and "/" not in name.text]
     for name in made:
         Path(os.fsdecode(os.fsencode(victim.folder) + b"/" + name.raw)).write_bytes(name.raw)

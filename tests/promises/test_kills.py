@@ -8,7 +8,7 @@ from tests.tools.kills.rounds import MOMENTS, Kills
 
 def test_nothing_acknowledged_is_lost_and_nothing_comes_back(tmp_path: Path) -> None:
     world = Kills(tmp_path, 46, 2, print)
-    world.pause_s = 0.05  # it is about moments, not about the machine
+    world.pause_s = 0.05  # the test covers kill timing, not throughput
     try:
         record = world.run(5, time.monotonic() + 200)
     finally:

@@ -1,4 +1,7 @@
-"""A node that drops, swaps, mixes, rolls back and brings back, against two homes and a new one."""
+"""A malicious node drops, swaps, mixes, rolls back and resurrects private files.
+
+Two trusted devices that are in sync and one new device check the result.
+"""
 
 import random
 
@@ -35,24 +38,24 @@ def nodes(base):
 
 @pytest.fixture(autouse=True)
 def _seeded(monkeypatch, request):
-    if "honest" not in request.node.name:  # only there one node waits for another
+    if "honest" not in request.node.name:  # only that test has a lagging node
         monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
     with randomness.drawn_from(random.Random(request.node.name)):
         yield
 
 
 class Operator:
-    """Remembers every version that his node ever had, and attacks with them.
+    """A node operator who saves every version ever stored and uses them in attacks.
 
-    Each attack returns the paths that a home which was in step has to call forged, and those
-    that a new home has to.
+    Each attack returns two sets of paths: those that an up-to-date device must report as forged,
+    and those that a new device must.
     """
 
     def __init__(self, diary: Diary, seed: int) -> None:
         self.diary, self.random = diary, random.Random(seed)
         self.a, self.b = diary.home(), diary.home(clock=Skewed(-YEAR_MS))
         self.past = {path: [] for path in PATHS}
-        self.began = dict.fromkeys(PATHS, 0)  # where in its past the present file was made
+        self.began = dict.fromkeys(PATHS, 0)  # index in `past` where the current file began
         self.has_notes = True
         self.written = {path: set() for path in PATHS}
 
@@ -67,13 +70,13 @@ class Operator:
         self.past[path].append(self.diary.chunks(path))
 
     def delete(self, path: str) -> list[list[bytes]]:
-        """Delete a file, and return the versions that a home knows to be deleted now."""
+        """Delete a file, and return the versions that a device now knows to be deleted."""
         who, other = self.random.sample((self.a, self.b), 2)
         (who.path / path).unlink()
         assert not who.sync().problems
         assert not other.sync().problems
         assert not (other.path / path).exists()
-        # Of files that were at this path before the last one, only the notes know.
+        # Only the deletion records cover files that had this path before the last one.
         known = self.past[path][0 if self.has_notes else self.began[path] :]
         self.began[path] = len(self.past[path])
         return known
@@ -156,7 +159,7 @@ def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(node, b
         known, anew = attack(operator, path, other)
         case = attack.__name__, path, other
 
-        # What is here stays, and the rest goes on.
+        # Local files are kept, and the other files still sync.
         before = files(a)
         a.write(honest, f"{draw.random()}")
         operator.written[honest].add((a.path / honest).read_bytes())
@@ -165,13 +168,14 @@ def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(node, b
         operator.past[honest].append(diary.chunks(honest))
         assert files(b) == files(a) == {**before, honest: files(a)[honest]}, case
 
-        # A new home gets only what was once written there, and differs by its code.
+        # A new device gets only content once written to that path. Its state code shows any
+        # difference.
         new = diary.home()
         assert forged(new.sync()) == anew, case
         assert all(state[1][0] in operator.written[at] for at, state in files(new).items()), case
         assert (diary.state(new) == diary.state(a)) == (files(new) == files(a)), case
 
-        # One home puts it right for all.
+        # One device repairs the folder for all.
         before = files(a)
         with Ledger(draw.choice((a, b)).ledger) as ledger:
             assert release_forged(ledger) == len(known)
@@ -203,12 +207,12 @@ def test_no_lie_about_what_it_has_seen_lets_a_node_change_a_home_unnoticed(
     for _ in range(2):
         operator.a.sync()
     assert all(state in files(operator.a).values() for state in before.values())
-    # At most it can show an old state as one side of a conflict.
+    # At worst, the node can present an old version as one side of a conflict.
     assert files(operator.a) == before or operator.a.status().conflicts
 
 
 class Lagging(Model):
-    """People on two nodes; all has arrived on both only when they settle."""
+    """A model of users on two nodes, which are known to be in sync only during `settle`."""
 
     def __init__(self, people, seed, nodes):
         super().__init__(people, seed)
@@ -249,5 +253,5 @@ def test_honest_nodes_are_never_accused_whatever_people_and_their_clocks_do(node
             assert not new.sync().problems
             assert diary.state(new) == diary.state(people[0])
     except AssertionError:
-        print("\n".join(model.log))  # noqa: T201  # what led here
+        print("\n".join(model.log))  # noqa: T201  # the steps before the failure
         raise

@@ -1,19 +1,19 @@
-"""Every route of the table, called by everybody.
+"""The authorization matrix: every route, called by every kind of caller.
 
-`ROWS` says of each what it takes. A route without a row fails, so whoever adds one has to say who
-may call it:
+`ROWS` lists the permission that each route requires. A route without a row fails the test, so each
+new route has to declare who may call it:
 
-    ANYBODY    no bearer at all
-    TOKEN      any valid bearer but a peer's
-    SOMEBODY   the same, unless nothing was granted to them
-    WRITER     the same, if they may create or update anything
+    ANYBODY    no bearer token needed
+    TOKEN      any valid bearer except a peer's
+    SOMEBODY   the same, unless the caller has been granted nothing
+    WRITER     the same, if the caller may create or update anything
     ROOT       root without rules; under /sync also a peer
-    ADMIN      root without rules, and no peer
-    flags      one of these letters for the path in the row; the path in question is once one the
-               keys below are about, `/open/...`, and once one they are not, `/secret/...`
+    ADMIN      root without rules, but no peer
+    flags      one of these letters for the path in the row; each such row is tested with a
+               path that the keys cover, `/open/...`, and one that they do not, `/secret/...`
 
-A caller who is refused is refused by status, and nothing has changed. Where a path is in the URL
-or in the body and the key has no right to it, the answer is 404, as if nothing were there.
+A refused caller gets an error status, and nothing changes. If the URL or the body contains a path
+that the key may not access, the response is 404, as if the path did not exist.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ from tests.tools.crashes.stories import scratch
 ANYBODY, TOKEN, SOMEBODY, ROOT, ADMIN = "anybody", "token", "somebody", "root", "admin"
 WRITER = "writer"
 LET_IN = 0
-"""Any status but a refusal: what the handler answers is tested elsewhere."""
+"""Any status except 401 and 403. The handler's response is tested elsewhere."""
 
 
 @dataclass(frozen=True)
@@ -43,14 +43,14 @@ class Row:
     """One way to call a route.
 
     Attributes:
-        url: With ``{top}`` for the folder in question.
-        takes: See the top of the module.
-        body: JSON.
-        status: Of success.
-        data: Bytes instead of JSON.
-        fields: Of the header.
-        needs_grant: Whether those to whom nothing was granted get 403, as they do without a path.
-        needs_all: Whether all flags are needed, not one of them.
+        url: The URL, with ``{top}`` for the folder under test.
+        takes: The required permission. See the module docstring.
+        body: The JSON body.
+        status: The status on success.
+        data: A raw body instead of JSON.
+        fields: The request headers.
+        needs_grant: Whether callers without any grant get 403, as on routes without a path.
+        needs_all: Whether all flags are required, instead of any one.
     """
 
     url: str
@@ -64,12 +64,12 @@ class Row:
 
     @property
     def is_about_paths(self) -> bool:
-        """Whether what is taken are flags for a path."""
+        """Whether the required permission is a set of flags for a path."""
         return self.takes not in {ANYBODY, TOKEN, SOMEBODY, WRITER, ROOT, ADMIN}
 
     @property
     def names_a_folder(self) -> bool:
-        """Whether ``{top}`` is anywhere in it."""
+        """Whether the URL or the body contains ``{top}``."""
         return "{top}" in f"{self.url}{self.body}"
 
 
@@ -104,7 +104,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
         Row("/invitations/999/take", ANYBODY, {"exchange": "", "sealed": ""}, 404)
     ],
     ("DELETE", "/console/session"): [Row("/console/session", ANYBODY, status=204)],
-    # Public links: what they show to whom, `tests/api/public_links` looks after
+    # Public links. `tests/api/public_links` tests what they show to whom.
     **{
         (method, "/s/{path:path}"): [Row("/s/none/a", ANYBODY, status=404)]
         for method in ("HEAD", "GET", "POST", "PUT")
@@ -116,7 +116,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("DELETE", "/files/share-links/{key_id}"): [
         Row(f"/files/share-links/{UNKNOWN}", TOKEN, status=404)
     ],
-    # Keys and users: who else's these are, `test_keys` and `test_users` look after
+    # Keys and users. `test_keys` and `test_users` test access to those of other users.
     ("POST", "/auth/keys"): [
         Row("/auth/keys", SOMEBODY, {}, 201),
         Row("/auth/keys", "r", LINK, 201, needs_grant=True),
@@ -180,7 +180,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ],
     ("GET", "/files/deleted"): [Row("/files/deleted?path=/{top}", TOKEN)],
     ("POST", "/files/restore"): [Row("/files/restore", "c", {"path": "/{top}/gone"})],
-    # WebDAV: who may know of a folder gets 403 for what may not be done there
+    # WebDAV. A caller who may see a folder gets 403 for a forbidden operation in it.
     ("OPTIONS", DAV): [Row("/dav/", TOKEN)],
     ("GET", DAV): [Row("/dav/{top}/a.txt", "r")],
     ("HEAD", DAV): [Row("/dav/{top}/a.txt", "r")],
@@ -222,7 +222,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ],
     ("GET", "/links/{path:path}"): [Row("/links/{top}/link", "r")],
     ("DELETE", "/links/{path:path}"): [Row("/links/{top}/link", "d")],
-    # Blobs: which chunks somebody may use, `test_grants` looks after
+    # Blobs. `test_grants` tests which chunks a caller may use.
     ("GET", "/blobs/config"): [Row("/blobs/config", TOKEN)],
     ("POST", "/blobs/check"): [Row("/blobs/check", SOMEBODY, {"hashes": []})],
     ("PUT", "/blobs/chunks/{hash}"): [
@@ -271,7 +271,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("DELETE", "/versions/forks/{name}"): [Row("/versions/forks/apart", ROOT)],
     ("GET", "/versions/history/{path:path}"): [Row("/versions/history/{top}/a.txt", "r")],
     ("GET", "/versions/timeline/{path:path}"): [Row("/versions/timeline/{top}/d", "r")],
-    # This node does not search, and says so to those who may ask.
+    # Search is disabled on this node, so authorized callers get 404.
     ("GET", "/search"): [Row("/search?q=a", SOMEBODY, status=404)],
     ("POST", "/sync/search"): [Row("/sync/search", ROOT, {"q": "a"}, 404)],
     # Sync
@@ -402,7 +402,7 @@ PATH_CASES = [
 
 
 def expected(caller: Caller, row: Row, top: str, *, in_sync: bool) -> int:
-    """The status that a caller is to get."""
+    """Return the status that a caller should get."""
     if row.takes == ANYBODY or caller.name in STRANGERS:
         return row.status if row.takes == ANYBODY else 401
     if caller.name == "peer":
@@ -435,7 +435,7 @@ def test_every_route_says_who_may_call_it() -> None:
 
 
 def fill(value: Any, top: str) -> Any:
-    """Put the folder in question into a body."""
+    """Replace ``{top}`` in a URL or body with the folder under test."""
     if isinstance(value, str):
         return value.replace("{top}", top)
     if isinstance(value, list):
@@ -476,7 +476,7 @@ def test_everybody_gets_what_they_may(
 
 @pytest.mark.parametrize(("method", "row"), PATH_CASES)
 def test_what_is_denied_looks_like_what_is_not_there(desk: Desk, method: str, row: Row) -> None:
-    """The same path, hidden in a tree that has it and in one that has not: not a byte differs."""
+    """The responses for a denied path that exists and one that does not are identical."""
     denied = [caller for caller in desk.callers if caller.flags is not None]
     if row.needs_grant:
         denied = [caller for caller in denied if caller.has_grant]

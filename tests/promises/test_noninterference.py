@@ -1,11 +1,11 @@
-"""Two nodes, equal but for what is hidden: a key with rules cannot tell them apart.
+"""A key with rules cannot distinguish two nodes that differ only in hidden files.
 
-The same requests go to both, those that write included. Whatever comes back, status, header and
-body, is the same, once what is random or counts is taken out; and on the node that has it, nothing
-that is hidden has changed. Hidden names hold a word that no answer may hold.
+Both nodes get the same requests, including writes. Status, headers and body must be equal once
+random values and counters are removed. The hidden files must not change. Hidden names contain a
+word that must not appear in any response.
 
-The rules deny what is below a hidden path, too: where one may write there, a hidden file in the
-way cannot but show.
+The rules also deny everything below a hidden path. If the key could write there, a hidden file in
+the way would inevitably be revealed.
 """
 
 import asyncio
@@ -62,13 +62,13 @@ PLACES = (
 FILES = [
     path for path in PLACES if path not in {"/open/in", "/open/in/deep", "/open/keep", "/open"}
 ]
-# What differs from node to node, and from one request to the next: ids, tags, tokens, hashes of
-# the whole tree, the clock of the header.
+# Values that vary between nodes and between requests: ids, ETags, tokens, root hashes and
+# timestamps.
 _NOISE = re.compile(
     rb'"(?:etag|root_hash|id|key_id|version|node_id|stamp|timestamp|mtime|mtime_ns|[a-z]+_at)":'
     rb'("(?:[^"\\]|\\.)*"|[0-9]+)'
     rb"|\?version=[0-9a-f]+-[0-9a-f]+"
-    rb'|"snapshot":"[0-9a-f]{32}"'  # its random id, where the name is not told
+    rb'|"snapshot":"[0-9a-f]{32}"'  # the random id, shown if the name is withheld
 )
 _VARYING = re.compile("x-request-id|etag|content-length|x-aeorsync-(version|mtime)|.*ated(-at)?")
 
@@ -78,7 +78,7 @@ class Pair:
 
     def __init__(self, *nodes: Browser) -> None:
         self.nodes = nodes
-        user = uuid4()  # histories name who wrote
+        user = uuid4()  # the history records the author
         self.keys = [node.here.make_key(user_id=user, rules=RULES)[0] for node in self.nodes]
         for node in self.nodes:
             for path in SHOWN:
@@ -96,13 +96,13 @@ class Pair:
         self.before = self.hidden()
 
     def hidden(self) -> list[bytes | None]:
-        """What is hidden, as it is stored."""
+        """Return the stored entries of the hidden files."""
         with self.nodes[0].here.node.repository.view() as view:
             entries = [view.live_entry(parse(path)) for path in HIDDEN]
         return [None if entry is None else encode_entry(entry) for entry in entries]
 
     def ask(self, method: str, url: str, **fields: object) -> httpx.Response:
-        """Ask both; fails unless they answer the same."""
+        """Send a request to both nodes, and assert that the responses are equal."""
         with_it, without = (
             node(method, url, token=key, **fields)
             for node, key in zip(self.nodes, self.keys, strict=True)
@@ -111,7 +111,7 @@ class Pair:
         assert with_it.status_code == without.status_code, said
         assert _plain(with_it) == _plain(without), said
         if WORD not in said:
-            # A link that leads there may say so: it is read as any content is.
+            # A symlink may reveal a hidden path as its target, which is readable like any content.
             text = re.sub(rb'"target":"[^"]*"', b"", with_it.content)
             assert WORD.encode() not in text, said
         return with_it
@@ -317,7 +317,7 @@ def test_an_archive_holds_nothing_that_is_hidden(pair: Pair) -> None:
 
 
 def unpacked(reply: httpx.Response) -> dict[str, bytes]:
-    """What is in an archive; where a link leads is no secret."""
+    """Return the files in an archive, except the symlink, whose target is not secret."""
     with ZipFile(BytesIO(reply.content)) as archive:
         return {name: archive.read(name) for name in archive.namelist() if name[-4:] != "link"}
 

@@ -1,4 +1,4 @@
-"""Whatever bytes a parser is given: an error of ours, in time, or a value that comes back."""
+"""For any input, a parser promptly raises an aeorsync error or returns a round-trip value."""
 
 import zlib
 from random import Random
@@ -15,7 +15,7 @@ NAMES: Final = [parser.name for parser in PARSERS]
 
 
 def seed_of(parser: Parser) -> int:
-    """The same in every run, another for every parser."""
+    """Return a seed that is stable across runs and differs for each parser."""
     return zlib.crc32(parser.name.encode())
 
 

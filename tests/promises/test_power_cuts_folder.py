@@ -1,4 +1,4 @@
-"""The power goes at every operation of a pass; the next ones make up for all of it."""
+"""Later sync passes recover from a power cut at any operation of a pass."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The power goes at every operation on the small files of nodes and users."""
+"""A power cut at each operation on the small files that nodes and users store."""
 
 import shutil
 from pathlib import Path

@@ -1,7 +1,7 @@
-"""The power goes at every operation of a store; what was promised is there afterwards.
+"""Acknowledged data survives a power cut at any operation of a store.
 
-`./scripts/try-crashes` tries every way in which a disk may keep a part of what was not synced;
-here one of them is tried at a part of the places.
+`./scripts/try-crashes` tries every way in which a disk may keep part of the unsynced data. These
+tests try one way, at a sample of the operations.
 """
 
 import pytest

@@ -1,4 +1,4 @@
-"""Requests made from the document of the API, as every kind of caller: none breaks anything."""
+"""Requests generated from the OpenAPI document break nothing, for any kind of caller."""
 
 from pathlib import Path
 

@@ -1,6 +1,6 @@
-"""The disk refuses an operation, whichever, for once or for a while; then all goes on.
+"""Work continues after any disk operation fails, once or for a while.
 
-`./scripts/try-crashes` refuses every operation of every story in every way.
+`./scripts/try-crashes` fails every operation of every story in every way.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ from tests.tools.crashes.store import SMALL, StoreStory
 
 
 def in_turn(stories: Sequence[StoreStory | FolderStory]) -> list[object]:
-    """Each story with one of the ways to refuse."""
+    """Pair each story with one of the failure modes."""
     return [
         pytest.param(story, how, id=f"{story.name}-{how.value}")
         for story, how in zip(stories, cycle((Refusal.FAILS_ONCE, Refusal.IS_FULL, Refusal.FAILS)))
@@ -25,7 +25,7 @@ def in_turn(stories: Sequence[StoreStory | FolderStory]) -> list[object]:
 
 
 def some(how: Refusal, step: int) -> Callable[[int], bool]:
-    """Every so many operations, others for each way to refuse."""
+    """Select one operation in every ``step``, at a different offset for each failure mode."""
     first = (list(Refusal).index(how) + 1) * step // 4
     return lambda at: at % step == first
 

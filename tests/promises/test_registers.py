@@ -1,4 +1,4 @@
-"""Single files at the level `quorum`: whatever happens to the nodes, it looks like one copy."""
+"""Single files at consistency level `quorum` are linearizable despite node failures."""
 
 import itertools
 import random
@@ -52,7 +52,7 @@ def test_what_one_copy_could_not_have_done_is_not(history: list[Request]) -> Non
 
 
 def is_one_copy(history: list[Request]) -> bool:
-    """The same by trying all orders."""
+    """Check linearizability by trying all orders."""
     sure = [one for one in history if one.ended != UNKNOWN]
     doubtful = [one for one in history if one.ended == UNKNOWN]
     for count in range(len(doubtful) + 1):

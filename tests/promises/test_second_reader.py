@@ -1,4 +1,4 @@
-"""The page on formats is enough to read a private folder: a reader that shares no code does."""
+"""An independent reader, built from the format documentation, can read a private folder."""
 
 import ast
 import json
@@ -24,7 +24,7 @@ MTIME = 1_800_000_000_123_456_789
 
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
-    """The vectors, laid out as on a node."""
+    """The test vectors, laid out as on a node."""
     for name, content in {
         ".aeorsyncignore": b"*",
         f"{RECORDS}/keys/kdf.json": VECTORS["kdf.json"].encode(),
@@ -39,7 +39,7 @@ def store(tmp_path: Path) -> Path:
 
 
 def piece(use: str, held: bytes, codec: int = 0) -> bytes:
-    """A short piece, as the page has a writer make it."""
+    """Encrypt a short piece as the format documentation specifies."""
     body = (bytes([codec]) + len(held).to_bytes(3) + held).ljust(256, b"\0")
     nonce = blake3(body, key=KEY.of(f"{use} nonce")).digest(24)
     box = encrypt(body, None, nonce, KEY.of(use))

@@ -1,4 +1,4 @@
-"""Three processes that are one node lose nothing and double nothing; the short form."""
+"""Three processes of one node neither lose nor duplicate data (the short form)."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ from tests.tools.shared.rounds import Shared
 
 def test_nothing_is_lost_or_doubled_whatever_breaks_below_three_processes(tmp_path: Path) -> None:
     world = Shared(tmp_path, 3, print, large=20 << 20)
-    world.pause_s = 0.25  # it is about moments, not about the machine
+    world.pause_s = 0.25  # the test covers fault timing, not throughput
     try:
         record = world.run(["caretaker", "bucket", "database", "failover"])
     finally:

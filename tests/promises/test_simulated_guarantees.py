@@ -1,4 +1,4 @@
-"""What a majority was said to hold is held, whatever the network, the clocks and the nodes do."""
+"""Writes acknowledged by a majority survive simulated network, clock and node faults."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Whole clusters, with links and requests, on a bad network: what is promised holds as well."""
+"""The guarantees also hold for complete simulated clusters on an unreliable network."""
 
 from itertools import permutations
 
@@ -9,7 +9,7 @@ from tests.tools.simulation.running import encode, make, play
 from tests.tools.simulation.small import Schedule, Step
 
 SEEDS = (0, 1, 2, 3, 20, 25, 42)
-"""The last three lead where few do."""
+"""The last three seeds reach rare states."""
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -34,7 +34,7 @@ def test_who_is_there_is_known_by_all_and_nobody_is_blamed_for_what_he_did_not_d
         pairs |= {(a, b): presence for a, b, presence in wanted}
         return [("sees", a, b, presence) for (a, b), presence in pairs.items()]
 
-    # A sign of life comes every 5 s here; after 15 s without any a node is suspected.
+    # Heartbeats are sent every 5 s here. A node is suspected after 15 s without one.
     steps: list[Step] = [
         *(("tie", a, b) for a, b in permutations(range(3), 2)),
         ("pass", 60),

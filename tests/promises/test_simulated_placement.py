@@ -1,4 +1,4 @@
-"""Whatever happens in clusters where not all nodes keep all files, nobody loses one."""
+"""No file is lost in simulated clusters in which not every node stores every file."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from tests.tools.simulation.defects import broken
 from tests.tools.simulation.running import decode, encode, make, play
 
 SEEDS = (*range(12), 16, 23, 30, 32, 93)
-"""The last five lead where few do."""
+"""The last five seeds reach rare states."""
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -1,4 +1,4 @@
-"""Little clusters, many of them: what is promised holds whatever happens, in any order."""
+"""The guarantees hold in many small simulated clusters, for any order of events."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What comes over the socket in shapes that no client of ours sends: refused, or harmless."""
+"""Unusual raw requests that no aeorsync client sends are rejected or harmless."""
 
 import contextlib
 import gzip
@@ -181,7 +181,7 @@ def test_ten_thousand_requests_at_once_are_answered_in_order_or_refused(node: No
     assert memory_of(node) - before < 40 * MIB
 
 
-# What is unpacked
+# Decompression bombs
 
 
 def bombs() -> Iterator[tuple[str, bytes]]:
@@ -194,7 +194,7 @@ def bombs() -> Iterator[tuple[str, bytes]]:
     yield "/blobs/commit", encode(Kind.HEADER, b"\xdd\xff\xff\xff\xff")
     yield "/blobs/commit", encode(Kind.HEADER, b"\x91" * 200_000)
     yield "/blobs/commit", encode(Kind.HEADER, b"\xdf\xff\xff\xff\xff" * 9)
-    # A window of 2 GiB, which whoever unpacks would have to hold.
+    # A window of 2 GiB, which the decompressor would have to allocate.
     yield (
         "/blobs/chunks",
         header + encode_chunk(name, Codec.ZSTD, 9, b"\x28\xb5\x2f\xfd\0\xa8\1\0\0"),
@@ -335,7 +335,7 @@ def test_an_open_node_answers_to_no_name_but_its_own(tmp_path: Path) -> None:
         assert httpx.get(f"{node.url}/files").status_code == 200
 
 
-# Those who cling
+# Clients that hold connections open
 
 
 def test_who_reads_nothing_costs_little_and_the_others_are_served(
@@ -358,7 +358,7 @@ def test_who_reads_nothing_costs_little_and_the_others_are_served(
             assert client.get("/files/f").content == b"0123456789"
         assert time.monotonic() - began < 40
         assert memory_of(node) - before < 400 * MIB
-    # Once the node has heard that they left, their memory is free again.
+    # Their memory is freed once the node notices that they disconnected.
     wait_until(lambda: client.get("/files/large").status_code == 200)
 
 

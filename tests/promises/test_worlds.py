@@ -1,4 +1,4 @@
-"""Nobody loses what nobody deleted, whatever two things disturb their world."""
+"""No file that nobody deleted is lost under any two disturbances of a simulated world."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,14 +14,14 @@ from tests.tools.worlds.worlds import Plan, draw, judge
 
 
 class AtOnce(threads.Threads):
-    """Makes each blocking call where it is handed over; `./scripts/try-worlds` has threads."""
+    """Runs each blocking call inline. `./scripts/try-worlds` uses real threads."""
 
     submit = InlineCrew.submit
 
 
 @pytest.fixture(scope="module")
 def addresses() -> Iterator[Addresses]:
-    """Where the nodes of all worlds answer."""
+    """The addresses at which the nodes of all worlds listen."""
     with threads.use_worker_pool(AtOnce()), Addresses() as made:
         yield made
 
@@ -38,7 +38,7 @@ def test_nobody_loses_anything_by(addresses: Addresses, base: Path, name: str) -
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
-# The judge
+# Tests of the checker
 
 PLAN = ("1", "plan.txt")
 NEWER = ("2", "plan.txt")
