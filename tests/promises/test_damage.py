@@ -219,7 +219,7 @@ def test_a_value_of_another_type_is_found(
     assert look(folder, sound[1]) == "findings"
 
 
-def test_what_a_peer_gives_back_heals_and_then_nothing_is_found(
+def test_damage_is_fully_repaired_with_chunks_from_a_peer(
     sound: tuple[Path, dict[str, bytes]], tmp_path: Path
 ) -> None:
     base, truth = sound
@@ -279,7 +279,7 @@ def test_a_start_on_a_damaged_folder_says_what_happened_and_what_to_do(
     assert (folder / "packs" / "00000001.pack").read_bytes() == packs
 
 
-def test_files_that_are_none_of_ours_are_left_alone(
+def test_foreign_files_in_the_data_folder_are_left_alone(
     sound: tuple[Path, dict[str, bytes]], tmp_path: Path
 ) -> None:
     folder = tmp_path / "node"
@@ -292,7 +292,7 @@ def test_files_that_are_none_of_ours_are_left_alone(
     repository.close()
 
 
-def test_a_second_process_is_kept_off_though_somebody_removed_the_lock_file(
+def test_second_process_is_refused_even_if_the_lock_file_was_removed(
     sound: tuple[Path, dict[str, bytes]], tmp_path: Path
 ) -> None:
     folder = tmp_path / "node"
@@ -357,7 +357,7 @@ def test_a_damaged_grant_says_to_join_again(tmp_path: Path, body: bytes) -> None
     assert refused.value.exit_code == 5
 
 
-def test_a_store_whose_head_is_gone_is_not_taken_for_an_empty_one(
+def test_store_without_its_head_is_not_treated_as_empty(
     sound: tuple[Path, dict[str, bytes]], tmp_path: Path
 ) -> None:
     folder = tmp_path / "node"
@@ -368,7 +368,7 @@ def test_a_store_whose_head_is_gone_is_not_taken_for_an_empty_one(
         open_folder(DataFolder(folder), 1)
 
 
-def test_repair_mends_what_peers_and_time_can_make_good(
+def test_repair_fixes_damaged_feed_roots_and_node_rows(
     sound: tuple[Path, dict[str, bytes]], tmp_path: Path
 ) -> None:
     folder = tmp_path / "node"
