@@ -133,7 +133,7 @@ def test_a_full_disk_refuses_writes_and_nothing_else(disk: SmallDisk) -> None:
     assert '"exception"' not in node.log
 
 
-def test_connections_leave_the_node_the_files_it_needs(tmp_path: Path) -> None:
+def test_many_connections_do_not_exhaust_the_file_descriptors_of_the_node(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node, ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(12)]
         kept = {f"f{n}": noise(30_000, n) for n in range(20)}
@@ -166,7 +166,7 @@ def _answers(client: httpx.Client) -> bool:
 
 
 @pytest.mark.parametrize("spare", [0, 3])
-def test_too_many_open_files_cost_nothing_that_is_under_way(tmp_path: Path, spare: int) -> None:
+def test_running_out_of_file_descriptors_fails_requests_cleanly_and_recovers(tmp_path: Path, spare: int) -> None:
     with NodeProcess(tmp_path / "a") as node, ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(12)]
         kept = {f"f{n}": noise(30_000, n) for n in range(20)}
@@ -240,7 +240,7 @@ def _is_there(client: httpx.Client, path: str) -> bool:
     return client.get(f"/files/{path}").status_code == 200
 
 
-def test_bytes_that_were_out_of_reach_are_read_again_by_themselves(tmp_path: Path) -> None:
+def test_temporarily_missing_pack_is_read_again_automatically(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--auth", "disabled") as node, node.client("none") as client:
         body = noise(300_000)
         client.put("/files/f", content=body).raise_for_status()
