@@ -80,7 +80,7 @@ def goes_on(folder: Folder, fill: Callable[[], None], empty: Callable[[], None])
         assert folder.process.is_running
 
 
-def test_a_folder_on_a_full_disk_goes_on_by_itself(
+def test_sync_recovers_automatically_from_a_full_folder_disk(
     node: NodeProcess, disk: SmallDisk, tmp_path: Path
 ) -> None:
     place = disk.folder if disk.is_mounted else tmp_path
@@ -91,7 +91,7 @@ def test_a_folder_on_a_full_disk_goes_on_by_itself(
     goes_on(folder, lambda: disk.fill(process), lambda: disk.empty(process))
 
 
-def test_a_memory_on_a_full_disk_goes_on_by_itself(
+def test_sync_recovers_automatically_from_a_full_state_disk(
     node: NodeProcess, disk: SmallDisk, tmp_path: Path
 ) -> None:
     folder = Folder(node, tmp_path, "state")
@@ -101,7 +101,7 @@ def test_a_memory_on_a_full_disk_goes_on_by_itself(
     goes_on(folder, lambda: disk.fill(process), lambda: disk.empty(process))
 
 
-def test_a_film_that_does_not_fit_takes_no_room_from_what_does(
+def test_large_file_that_does_not_fit_leaves_space_for_smaller_ones(
     node: NodeProcess, disk: SmallDisk, tmp_path: Path
 ) -> None:
     if not disk.is_mounted:
