@@ -47,7 +47,7 @@ def peer_of(client: httpx.Client) -> dict[str, object]:
     return dict(peer)
 
 
-def test_what_does_not_fit_waits_alone_and_comes_when_there_is_room(
+def test_file_that_does_not_fit_blocks_no_others_and_arrives_once_there_is_space(
     nodes: tuple[NodeProcess, NodeProcess], small: Path
 ) -> None:
     with nodes[0].client() as a, nodes[1].client() as b:
@@ -67,7 +67,7 @@ def test_what_does_not_fit_waits_alone_and_comes_when_there_is_room(
         wait_until(lambda: peer_of(b)["awaited_bytes"] == 0, 30)
 
 
-def test_a_disk_without_one_free_byte_stops_no_deletion_no_command_and_no_start(
+def test_deletions_commands_and_startup_work_on_a_completely_full_disk(
     nodes: tuple[NodeProcess, NodeProcess], small: Path
 ) -> None:
     with nodes[0].client() as a:
@@ -93,7 +93,7 @@ def test_a_disk_without_one_free_byte_stops_no_deletion_no_command_and_no_start(
             assert b.put("/files/mine", content=BODY).status_code == 201
 
 
-def test_clients_of_a_full_server_hear_it_at_once_and_go_on_with_all_else(
+def test_full_server_fails_large_uploads_early_and_other_changes_still_sync(
     tmp_path: Path, small: Path
 ) -> None:
     folder = tmp_path / "folder"
