@@ -22,12 +22,12 @@ def test_every_history_is_explained(base: Path, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_nothing_is_lost_when_servers_are_put_back_to_older_copies(base: Path, seed: int) -> None:
+def test_nothing_is_lost_when_servers_are_restored_from_older_backups(base: Path, seed: int) -> None:
     assert judge(base / "run", make(seed, (1, 5)[seed % 2], goes_back=True)).wrong == []
 
 
 @pytest.mark.parametrize("file", KEPT, ids=lambda file: file.stem)
-def test_what_failed_once_never_does_again(base: Path, file: Path) -> None:
+def test_regression_history_passes(base: Path, file: Path) -> None:
     assert judge(base / "run", json.loads(file.read_text())).wrong == []
 
 
@@ -38,7 +38,7 @@ def seen(*shown: tuple[str, str], copies: dict[str, set[str]] | None = None) -> 
     return Seen({path: Leaf("file", content) for content, path in shown}, copies or {}, [])
 
 
-def test_a_version_that_nobody_has_seen_must_be_shown() -> None:
+def test_checker_reports_a_missing_version_as_lost() -> None:
     truth = Explanation()
     truth.born(("1", "f"))
     assert truth.wrong(seen(), may_return=False) == ["lost: 1 of f"]
@@ -46,7 +46,7 @@ def test_a_version_that_nobody_has_seen_must_be_shown() -> None:
     assert truth.wrong(seen(("1", "f")), may_return=False) == []
 
 
-def test_a_version_that_somebody_has_seen_and_replaced_is_not_explained() -> None:
+def test_checker_reports_a_replaced_version_that_returns() -> None:
     truth = Explanation()
     truth.born(("1", "f"))
     truth.end(("1", "f"))
@@ -57,7 +57,7 @@ def test_a_version_that_somebody_has_seen_and_replaced_is_not_explained() -> Non
     assert truth.wrong(seen(("3", "g"), ("2", "f")), may_return=True) == ["foreign: 3 of g"]
 
 
-def test_a_conflict_has_to_be_one() -> None:
+def test_checker_requires_both_concurrent_versions() -> None:
     truth = Explanation()
     truth.born(("1", "f"))
     truth.born(("2", "f"))
@@ -65,7 +65,7 @@ def test_a_conflict_has_to_be_one() -> None:
     assert truth.wrong(seen(("1", "f"), copies={"f": {"2"}}), may_return=False) == []
 
 
-def test_of_versions_in_conflict_one_may_stay_that_somebody_gave_up() -> None:
+def test_checker_allows_one_discarded_version_of_a_conflict_to_remain() -> None:
     truth = Explanation()
     truth.born(("1", "f"))
     truth.born(("2", "f"))
@@ -74,7 +74,7 @@ def test_of_versions_in_conflict_one_may_stay_that_somebody_gave_up() -> None:
     assert truth.wrong(seen(("2", "f")), may_return=False) == []
 
 
-def test_a_failing_history_is_shortened_to_what_matters() -> None:
+def test_failing_history_is_shrunk_to_the_relevant_steps() -> None:
     source = random.Random(1)
     history: History = [["sync", source.randrange(3)] for _ in range(40)]
     history[13], history[31] = ["cut"], ["heal"]
