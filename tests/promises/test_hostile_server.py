@@ -55,7 +55,7 @@ def troubles(victim: Victim) -> dict[str, ProblemReason]:
 # A: symlinks in the path
 
 
-def test_a_file_below_a_link_that_came_with_it_is_not_written(victim: Victim) -> None:
+def test_file_below_a_symlink_from_the_same_response_is_not_written(victim: Victim) -> None:
     """Class A: git CVE-2024-32002, gitoxide CVE-2026-44471, Syncthing CVE-2017-1000420."""
     for target in ("../outside", str(victim.outside)):
         tell(
@@ -70,7 +70,7 @@ def test_a_file_below_a_link_that_came_with_it_is_not_written(victim: Victim) ->
         assert (victim.folder / "honest").read_bytes() == BODY
 
 
-def test_a_link_and_a_folder_of_one_name_lead_nowhere(victim: Victim) -> None:
+def test_symlink_and_folder_with_the_same_name_do_not_escape_the_folder(victim: Victim) -> None:
     """Class A: gitoxide CVE-2026-44471: a name twice, as a folder and as a link."""
     tell(
         victim,
@@ -85,7 +85,7 @@ def test_a_link_and_a_folder_of_one_name_lead_nowhere(victim: Victim) -> None:
     victim.sync()
 
 
-def test_a_link_of_a_local_user_in_place_of_a_folder_leads_nowhere(victim: Victim) -> None:
+def test_folder_replaced_by_a_local_symlink_is_not_followed(victim: Victim) -> None:
     """Class A: rsync CVE-2024-12087, CVE-2026-29518: a folder that became a link meanwhile."""
     tell(victim, files_added=[a_file("/d/x"), a_file("/d/inner/y")])
     victim.sync()
@@ -99,7 +99,7 @@ def test_a_link_of_a_local_user_in_place_of_a_folder_leads_nowhere(victim: Victi
     victim.sync()
 
 
-def test_a_folder_that_is_swapped_for_a_link_all_the_time_leads_nowhere(victim: Victim) -> None:
+def test_folder_repeatedly_swapped_with_a_symlink_is_not_followed(victim: Victim) -> None:
     """Class A: rsync CVE-2026-53784 to -53803: a race between check and use."""
     (victim.folder / "d/inner").mkdir(parents=True)
     done = threading.Event()
@@ -142,7 +142,7 @@ def test_a_folder_that_is_swapped_for_a_link_all_the_time_leads_nowhere(victim: 
         thread.join()
 
 
-def test_a_root_that_became_a_link_ends_the_client(victim: Victim) -> None:
+def test_root_replaced_by_a_symlink_stops_the_client(victim: Victim) -> None:
     """Class A: File Browser CVE-2026-54094: the root itself."""
     tell(victim, files_added=[a_file("/a")])
     victim.sync()
@@ -152,7 +152,7 @@ def test_a_root_that_became_a_link_ends_the_client(victim: Victim) -> None:
         victim.sync()
 
 
-def test_a_file_with_another_name_outside_is_replaced_and_not_written_to(victim: Victim) -> None:
+def test_hard_linked_file_is_replaced_instead_of_written_in_place(victim: Victim) -> None:
     """Class A: a hard link to something outside: its bytes stay."""
     tell(victim, files_added=[a_file("/a")])
     victim.sync()
@@ -179,7 +179,7 @@ BAD = [
 
 
 @pytest.mark.parametrize("kind", ["file", "link", "folder", "deleted", "loser"])
-def test_no_name_leads_out_of_the_folder_or_stops_the_rest(victim: Victim, kind: str) -> None:
+def test_no_name_escapes_the_folder_or_blocks_other_files(victim: Victim, kind: str) -> None:
     """Class B: Actual Sync CVE-2026-3089, jj CVE-2024-51990, tarfile CVE-2007-4559."""
     paths = [f"/{text}" for text in BAD] + ["../x", "..", "outside/secret", "//x", "/a/", "/a//"]
     match kind:
@@ -199,14 +199,14 @@ def test_no_name_leads_out_of_the_folder_or_stops_the_rest(victim: Victim, kind:
     assert victim.names() == ["honest"]
 
 
-def test_a_path_of_too_many_folders_stops_nothing(victim: Victim) -> None:
+def test_too_deep_path_does_not_block_other_files(victim: Victim) -> None:
     """Class B, F."""
     tell(victim, files_added=[a_file(f"/{DEEP}")])
     victim.sync()
     assert victim.names() == ["honest"]
 
 
-def test_names_of_our_own_are_taken_from_nobody(victim: Victim) -> None:
+def test_reserved_temporary_names_are_never_downloaded(victim: Victim) -> None:
     """Class C: git CVE-2014-9390, CVE-2019-1352: aliases of reserved names."""
     ours = [
         "/.aeorsync-tmp-01234567-s-0123456789abcdef",
@@ -273,7 +273,7 @@ def test_impossible_numbers_of_a_loser_are_refused_or_harmless(victim: Victim, f
     assert (victim.folder / "honest").read_bytes() == BODY
 
 
-def test_a_file_of_more_chunks_than_its_size_takes_no_memory(victim: Victim) -> None:
+def test_file_with_more_chunks_than_its_size_does_not_exhaust_resources(victim: Victim) -> None:
     """Class E, F: a small declared size, but a chunk list of ten gigabytes."""
     big = bytes(262_144)
     victim.server.bodies = [BODY, big]
@@ -308,7 +308,7 @@ LIES = {
 
 
 @pytest.mark.parametrize("lie", LIES)
-def test_bytes_that_are_not_what_they_are_called_are_not_taken(victim: Victim, lie: str) -> None:
+def test_chunk_that_does_not_match_its_hash_is_rejected(victim: Victim, lie: str) -> None:
     """Class E: a chunk that does not match its hash."""
     bad = b"bad!!!"
     victim.server.lies = {chunk_id(bad): LIES[lie](chunk_id(bad))}
@@ -318,14 +318,14 @@ def test_bytes_that_are_not_what_they_are_called_are_not_taken(victim: Victim, l
     assert troubles(victim) == {"bad": ProblemReason.MISSING_CONTENT}
 
 
-def test_a_whole_that_does_not_match_its_hash_is_not_taken(victim: Victim) -> None:
+def test_file_that_does_not_match_its_hash_is_rejected(victim: Victim) -> None:
     """Class E: every chunk is right, and the file is not."""
     tell(victim, files_added=[a_file("/bad", content_hash="00" * 32), a_file("/short", size=5)])
     victim.sync()
     assert victim.names() == ["honest"]
 
 
-def test_a_listing_that_goes_on_where_it_was_is_refused(victim: Victim) -> None:
+def test_listing_whose_cursor_does_not_advance_is_rejected(victim: Victim) -> None:
     """Class F: endless pagination."""
     victim.server.pages = [a_page(more=True, files_added=[a_file("/a")])]
     victim.server.repeats = True
@@ -334,7 +334,7 @@ def test_a_listing_that_goes_on_where_it_was_is_refused(victim: Victim) -> None:
     assert victim.server.asked < 10
 
 
-def test_what_is_no_shape_of_ours_ends_a_pass_with_an_error_of_ours(victim: Victim) -> None:
+def test_malformed_response_ends_a_pass_with_an_aeorsync_error(victim: Victim) -> None:
     """Class E, F: responses of the wrong shape."""
     pages: tuple[Any, ...] = (
         [],
@@ -361,7 +361,7 @@ def test_what_is_no_shape_of_ours_ends_a_pass_with_an_error_of_ours(victim: Vict
 # G: text that affects whatever reads or displays it
 
 
-def test_the_target_of_a_link_is_text_that_a_disk_can_hold(victim: Victim) -> None:
+def test_invalid_symlink_target_is_reported_and_skipped(victim: Victim) -> None:
     """Class G: a target with a NUL, with escapes, too long, or none."""
     bad = ["a\0b", "", "x" * 5000, "\0"]
     tell(victim, symlinks_added=[a_link(f"/l{at}", text) for at, text in enumerate(bad)])
@@ -370,7 +370,7 @@ def test_the_target_of_a_link_is_text_that_a_disk_can_hold(victim: Victim) -> No
     assert set(troubles(victim)) == {"l0", "l1", "l2", "l3"}
 
 
-def test_what_is_told_to_people_never_acts_on_a_terminal(victim: Victim) -> None:
+def test_problem_messages_contain_no_terminal_control_characters(victim: Victim) -> None:
     """Class G: croc, Mutagen: escape sequences and bidirectional marks in names."""
     names = ["\u202egnp.exe", "a\u200bb", "\u2066x", "a\u2028b"]
     tell(victim, files_added=[a_file(f"/{name}", b"bad") for name in names])
@@ -384,7 +384,7 @@ def test_what_is_told_to_people_never_acts_on_a_terminal(victim: Victim) -> None
 
 
 @pytest.mark.parametrize("way", ["a listing of nothing", "every path told as gone"])
-def test_a_server_that_deletes_everything_is_not_followed(victim: Victim, way: str) -> None:
+def test_mass_deletion_by_the_server_is_held(victim: Victim, way: str) -> None:
     """Class H: rsync CVE-2026-53789: a wider deletion than was asked for."""
     victim.options = Options(max_delete=DeleteLimit.parse("50%"))
     paths = [f"/d/{number}" for number in range(60)]
@@ -403,7 +403,7 @@ def test_a_server_that_deletes_everything_is_not_followed(victim: Victim, way: s
     assert victim.names() == before
 
 
-def test_what_a_server_says_of_files_it_never_had_deletes_none_of_ours(victim: Victim) -> None:
+def test_remote_deletion_of_a_never_synced_file_is_ignored(victim: Victim) -> None:
     """Class H: a deletion of a file that is not in the synced state."""
     (victim.folder / "mine").write_text("mine")
     tell(victim, files_deleted=[{"path": "/mine"}])
@@ -414,7 +414,7 @@ def test_what_a_server_says_of_files_it_never_had_deletes_none_of_ours(victim: V
 # A malicious local user: special files in the folder
 
 
-def test_what_is_no_file_is_left_alone_and_stops_nothing(victim: Victim) -> None:
+def test_special_files_are_left_alone_and_block_nothing(victim: Victim) -> None:
     """Class A, F: FIFOs, sockets and devices, which could block, are never opened."""
     os.mkfifo(victim.folder / "fifo")
     place = socket.socket(socket.AF_UNIX)
@@ -437,7 +437,7 @@ def test_what_is_no_file_is_left_alone_and_stops_nothing(victim: Victim) -> None
     assert victim.server.sent == []
 
 
-def test_bits_that_lend_rights_never_travel(victim: Victim) -> None:
+def test_setuid_setgid_and_sticky_bits_are_never_synced(victim: Victim) -> None:
     """Class H: rsync CVE-2026-53798: setuid, setgid, sticky."""
     tell(victim, files_added=[a_file("/run", executable=True)])
     victim.sync()
@@ -451,7 +451,7 @@ def test_bits_that_lend_rights_never_travel(victim: Victim) -> None:
     assert stat.S_IMODE(run.stat().st_mode) & 0o7000 == 0
 
 
-def test_names_that_no_server_takes_stay_and_are_told(victim: Victim) -> None:
+def test_local_names_that_the_server_rejects_are_kept_and_reported(victim: Victim) -> None:
     """Class G: names that cannot be synced are reported, and the other files are uploaded."""
     made = [name for name in NAMES if name.on_disk and "/" not in name.text]
     for name in made:
