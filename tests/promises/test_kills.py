@@ -6,7 +6,7 @@ from pathlib import Path
 from tests.tools.kills.rounds import MOMENTS, Kills
 
 
-def test_nothing_acknowledged_is_lost_and_nothing_comes_back(tmp_path: Path) -> None:
+def test_no_acknowledged_write_is_lost_and_no_deleted_file_returns(tmp_path: Path) -> None:
     world = Kills(tmp_path, 46, 2, print)
     world.pause_s = 0.05  # the test covers kill timing, not throughput
     try:
