@@ -147,7 +147,7 @@ def files(home):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(node, base, seed):
+def test_tampering_without_the_key_is_detected_with_no_false_alarms(node, base, seed):
     diary = Diary(node, f"/malice{seed}", base)
     operator = Operator(diary, seed)
     a, b, draw = operator.a, operator.b, operator.random
@@ -189,7 +189,7 @@ def test_what_a_node_does_without_the_key_is_noticed_and_nothing_else_is(node, b
 
 @pytest.mark.parametrize("lie", ["stands", "late", "hidden", "unseen"])
 @pytest.mark.parametrize("attack", [Operator.drop, Operator.roll_back, Operator.bring_back])
-def test_no_lie_about_what_it_has_seen_lets_a_node_change_a_home_unnoticed(
+def test_node_cannot_change_files_unnoticed_by_lying_about_seen_versions(
     node, base, monkeypatch, attack, lie
 ):
     operator = Operator(Diary(node, f"/lie-{lie}-{attack.__name__}", base), 0)
@@ -236,7 +236,7 @@ class Lagging(Model):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_honest_nodes_are_never_accused_whatever_people_and_their_clocks_do(nodes, base, seed):
+def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, base, seed):
     diary = Diary(nodes[0], f"/honest{seed}", base)
     wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
     clocks = Skewed(0), Skewed(50 * YEAR_MS), Skewed(-YEAR_MS)
