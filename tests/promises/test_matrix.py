@@ -428,7 +428,7 @@ def desk(one_thread: None) -> Iterator[Desk]:  # noqa: ARG001
         yield made
 
 
-def test_every_route_says_who_may_call_it() -> None:
+def test_every_route_has_a_row_in_the_authorization_matrix() -> None:
     table = {(endpoint.method, endpoint.path) for endpoint in ENDPOINTS}
     assert table - ROWS.keys() == set(), "add rows that say who may call these"
     assert ROWS.keys() - table == set(), "there are no such routes"
@@ -446,7 +446,7 @@ def fill(value: Any, top: str) -> Any:
 
 
 @pytest.mark.parametrize(("method", "path", "row", "top"), CASES)
-def test_everybody_gets_what_they_may(
+def test_every_caller_gets_the_status_that_its_permissions_imply(
     desk: Desk, method: str, path: str, row: Row, top: str
 ) -> None:
     wrong, before = [], None
@@ -475,7 +475,7 @@ def test_everybody_gets_what_they_may(
 
 
 @pytest.mark.parametrize(("method", "row"), PATH_CASES)
-def test_what_is_denied_looks_like_what_is_not_there(desk: Desk, method: str, row: Row) -> None:
+def test_denied_path_is_indistinguishable_from_a_missing_path(desk: Desk, method: str, row: Row) -> None:
     """The responses for a denied path that exists and one that does not are identical."""
     denied = [caller for caller in desk.callers if caller.flags is not None]
     if row.needs_grant:
@@ -493,7 +493,7 @@ def test_what_is_denied_looks_like_what_is_not_there(desk: Desk, method: str, ro
         assert there.headers == nowhere.headers
 
 
-def test_copies_into_and_out_of_what_is_denied_are_none(desk: Desk) -> None:
+def test_copy_into_or_out_of_a_denied_path_copies_nothing(desk: Desk) -> None:
     for caller in desk.callers:
         if caller.flags is None:
             continue
@@ -506,7 +506,7 @@ def test_copies_into_and_out_of_what_is_denied_are_none(desk: Desk) -> None:
             assert desk.state() == before
 
 
-def test_a_batch_does_nothing_with_what_is_denied(desk: Desk) -> None:
+def test_batch_changes_nothing_in_denied_paths(desk: Desk) -> None:
     changes = [
         {"op": "delete", "path": "/secret/a.txt"},
         {"op": "delete", "path": "/secret", "recursive": True},
@@ -522,7 +522,7 @@ def test_a_batch_does_nothing_with_what_is_denied(desk: Desk) -> None:
         assert desk.state() == before
 
 
-def test_a_move_out_of_or_into_what_is_denied_is_none(desk: Desk) -> None:
+def test_move_into_or_out_of_a_denied_path_is_rejected(desk: Desk) -> None:
     for caller in desk.callers:
         if caller.flags is None:
             continue
@@ -535,7 +535,7 @@ def test_a_move_out_of_or_into_what_is_denied_is_none(desk: Desk) -> None:
             assert desk.state() == before
 
 
-def test_the_tree_of_the_tests_is_what_it_says(desk: Desk) -> None:
+def test_tree_has_the_expected_conflict_deletion_and_symlink(desk: Desk) -> None:
     desk.reset()
     with desk.here.node.repository.view() as view:
         clash, gone = (
