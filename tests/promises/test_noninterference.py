@@ -257,7 +257,7 @@ WRITES = st.one_of(
 
 @settings(max_examples=15 * TIMES)
 @given(st.lists(st.one_of(READS, WRITES), min_size=5, max_size=25))
-def test_what_is_hidden_changes_no_answer_and_no_request_changes_it(
+def test_hidden_files_affect_no_response_and_no_request_changes_them(
     tmp_path_factory: pytest.TempPathFactory, steps: list[tuple[str, str, object]]
 ) -> None:
     with paired(tmp_path_factory.mktemp("pair")) as pair:
@@ -285,7 +285,7 @@ QUESTIONS = (
 )
 
 
-def test_every_question_about_every_place_is_answered_alike(pair: Pair) -> None:
+def test_every_query_for_every_path_gets_the_same_response_from_both_nodes(pair: Pair) -> None:
     clash = {"X-AeorSync-Base": '""'}
     there = pair.nodes[0]
     assert there("PUT", f"/files/{WORD}/top", content=b"2", headers=clash).status_code == 201
@@ -333,20 +333,20 @@ def test_a_listing_counts_nothing_that_is_hidden(pair: Pair) -> None:
     ]
 
 
-def test_a_folder_that_is_left_with_what_is_hidden_is_gone_and_keeps_it(pair: Pair) -> None:
+def test_deleted_folder_looks_gone_but_keeps_its_hidden_files(pair: Pair) -> None:
     assert pair.ask("DELETE", "/files/open/in?recursive=true").status_code == 200
     assert pair.ask("GET", "/files/open/in").status_code == 404
     assert pair.hidden() == pair.before
     assert pair.ask("POST", "/files/mkdir", json={"path": "/open/in"}).json()["created"]
 
 
-def test_what_one_sees_and_may_not_delete_saves_the_whole(pair: Pair) -> None:
+def test_recursive_delete_fails_if_a_visible_file_may_not_be_deleted(pair: Pair) -> None:
     reply = pair.ask("DELETE", "/files/open/keep?recursive=true")
     assert reply.status_code == 404
     assert pair.ask("GET", "/files/open/keep/k").status_code == 200
 
 
-def test_a_link_to_what_is_hidden_leads_nowhere(pair: Pair) -> None:
+def test_symlink_to_a_hidden_file_is_not_followed(pair: Pair) -> None:
     assert pair.ask("GET", "/files/open/link").status_code == 404
     assert pair.ask("GET", "/links/open/link").status_code == 200
 
@@ -370,7 +370,7 @@ def test_a_link_to_what_is_hidden_leads_nowhere(pair: Pair) -> None:
         "//files/hush/top",
     ],
 )
-def test_no_spelling_dodges_a_rule(untouched: Pair, spelling: str) -> None:
+def test_no_path_encoding_bypasses_a_rule(untouched: Pair, spelling: str) -> None:
     for method in ("GET", "HEAD", "DELETE"):
         replies = [
             node.raw(method, spelling.encode(), token=key)
