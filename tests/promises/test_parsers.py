@@ -20,7 +20,7 @@ def seed_of(parser: Parser) -> int:
 
 
 @pytest.mark.parametrize("parser", PARSERS, ids=NAMES)
-def test_a_parser_keeps_its_promises(parser: Parser) -> None:
+def test_parser_handles_mutated_and_random_input(parser: Parser) -> None:
     accepted = [seed for seed in parser.seeds if judge(parser, seed)]
     assert accepted, "no seed is accepted"
     mutator = Mutator(parser.seeds, seed_of(parser))
@@ -32,7 +32,7 @@ def test_a_parser_keeps_its_promises(parser: Parser) -> None:
 
 
 @pytest.mark.parametrize("parser", PARSERS, ids=NAMES)
-def test_a_parser_takes_what_hurts_others(parser: Parser) -> None:
+def test_parser_handles_known_bad_strings_and_deep_nesting(parser: Parser) -> None:
     for word in WORDS:
         judge(parser, word)
     for seed in parser.seeds[:2]:
@@ -48,7 +48,7 @@ def test_a_parser_takes_what_hurts_others(parser: Parser) -> None:
 
 
 @pytest.mark.parametrize("parser", PARSERS, ids=NAMES)
-def test_a_parser_takes_long_inputs_in_time(parser: Parser) -> None:
+def test_parser_handles_long_inputs_in_time(parser: Parser) -> None:
     for piece in (
         b"a",
         b"/",
