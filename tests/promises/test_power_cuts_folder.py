@@ -15,14 +15,14 @@ from tests.tools.disk.model import Sync, Way
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
-def test_a_pass_that_was_cut_off_is_made_up_for(story: FolderStory) -> None:
+def test_sync_recovers_from_a_power_cut_during_a_pass(story: FolderStory) -> None:
     tally = cut_here_and_there(story, 0.05)
     assert tally.wrong == []
     assert tally.operations > 30
     assert tally.states > 2
 
 
-def test_a_download_is_made_up_for_wherever_just_what_was_synced_is_left(base: Path) -> None:
+def test_download_recovers_when_only_fsynced_data_survives(base: Path) -> None:
     [story] = (one for one in STORIES if one.name == "download")
     recording = record(story, base / "disk")
     synced = {at for at, one in enumerate(recording.operations, 1) if isinstance(one, Sync)}
@@ -32,7 +32,7 @@ def test_a_download_is_made_up_for_wherever_just_what_was_synced_is_left(base: P
     assert tally.wrong == []
 
 
-def test_folders_on_the_way_to_a_file_are_as_durable_as_the_file(tmp_path: Path) -> None:
+def test_parent_folders_of_a_file_are_as_durable_as_the_file(tmp_path: Path) -> None:
     with RecordedDisk(tmp_path) as disk, SafeRoot(tmp_path, "0123abcd") as root:
         folders = OpenDirectories(root)
         held = folders.parent_of("a/b/c/file")
