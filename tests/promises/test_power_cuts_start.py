@@ -12,13 +12,13 @@ from tests.tools.crashes.stories import Story, cut_here_and_there
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
-def test_what_somebody_was_told_holds_after_a_power_cut(story: Story) -> None:
+def test_acknowledged_state_survives_a_power_cut(story: Story) -> None:
     tally = cut_here_and_there(story, 0.1)
     assert tally.wrong == []
     assert tally.operations > 40
 
 
-def test_a_first_start_that_left_a_journal_alone_begins_anew(tmp_path: Path) -> None:
+def test_first_start_that_left_only_a_journal_starts_over(tmp_path: Path) -> None:
     folder = DataFolder(tmp_path)
     (tmp_path / "meta.sqlite3-journal").write_bytes(bytes(512))
     folder.check()
