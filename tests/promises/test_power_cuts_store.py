@@ -11,7 +11,7 @@ from tests.tools.crashes.stories import cut_here_and_there
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
-def test_what_was_promised_survives_a_power_cut(story: StoreStory) -> None:
+def test_acknowledged_data_survives_a_power_cut(story: StoreStory) -> None:
     tally = cut_here_and_there(story, 0.08)
     assert tally.wrong == []
     assert tally.operations > 200
