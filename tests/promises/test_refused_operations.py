@@ -31,19 +31,19 @@ def some(how: Refusal, step: int) -> Callable[[int], bool]:
 
 
 @pytest.mark.parametrize("how", Refusal, ids=lambda how: how.value)
-def test_a_store_tells_what_was_refused_and_goes_on(base: Path, how: Refusal) -> None:
+def test_store_reports_a_failed_disk_operation_and_continues(base: Path, how: Refusal) -> None:
     assert of_store(SMALL, base, how, some(how, 24)) == []
 
 
 @pytest.mark.parametrize(("story", "how"), in_turn(store.STORIES))
-def test_whatever_was_asked_for_is_done_in_the_end(
+def test_requested_store_changes_eventually_complete_after_disk_failures(
     base: Path, story: StoreStory, how: Refusal
 ) -> None:
     assert of_store(story, base, how, some(how, 200)) == []
 
 
 @pytest.mark.parametrize(("story", "how"), in_turn(crash_folder.STORIES))
-def test_a_pass_that_was_refused_something_is_made_up_for(
+def test_sync_recovers_from_a_failed_disk_operation_during_a_pass(
     base: Path, story: FolderStory, how: Refusal
 ) -> None:
     assert of_folder(story, base, how, some(how, 80)) == []
