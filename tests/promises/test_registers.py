@@ -32,7 +32,7 @@ A, B = write("a", 1, 2), write("b", 3, 4)
         [A, write("b", 3), read("a", 6, 7)],
     ],
 )
-def test_what_one_copy_could_have_done_is_explained(history: list[Request]) -> None:
+def test_checker_accepts_linearizable_histories(history: list[Request]) -> None:
     assert unexplained(history) == []
 
 
@@ -47,7 +47,7 @@ def test_what_one_copy_could_have_done_is_explained(history: list[Request]) -> N
         [A, read("c", 3, 4)],  # nobody wrote it
     ],
 )
-def test_what_one_copy_could_not_have_done_is_not(history: list[Request]) -> None:
+def test_checker_rejects_histories_that_are_not_linearizable(history: list[Request]) -> None:
     assert unexplained(history) != []
 
 
@@ -74,7 +74,7 @@ def _is_possible(order: tuple[Request, ...]) -> bool:
     return True
 
 
-def test_the_judge_comes_to_the_same_verdict_as_trying_all_orders() -> None:
+def test_checker_agrees_with_a_brute_force_search() -> None:
     chance = random.Random(7)
     verdicts = set()
     for _ in range(400):
@@ -93,7 +93,7 @@ def test_the_judge_comes_to_the_same_verdict_as_trying_all_orders() -> None:
     assert verdicts == {True, False}
 
 
-def test_three_nodes_that_are_frozen_and_killed_look_like_one_copy(tmp_path: Path) -> None:
+def test_three_nodes_stay_linearizable_when_frozen_and_killed(tmp_path: Path) -> None:
     notes = run(tmp_path, seed=2, faults=2, say=print)
     assert notes.judge() == []
     assert notes.counts["writes: 201"] > 10
