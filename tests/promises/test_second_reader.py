@@ -46,14 +46,14 @@ def piece(use: str, held: bytes, codec: int = 0) -> bytes:
     return len(box).to_bytes(4) + nonce + box
 
 
-def test_it_imports_nothing_of_this_project() -> None:
+def test_reader_imports_nothing_from_this_project() -> None:
     source = ast.parse(Path(second_reader.__file__).read_text())
     imports = [one for one in ast.walk(source) if isinstance(one, ast.Import | ast.ImportFrom)]
     assert imports
     assert not [one for one in map(ast.unparse, imports) if "aeorsync" in one or "tests" in one]
 
 
-def test_it_reads_the_vectors_with_the_passphrase_however_its_umlaut_is_typed(store: Path) -> None:
+def test_reader_opens_the_vectors_with_a_decomposed_umlaut_in_the_passphrase(store: Path) -> None:
     folder = second_reader.read(store, VECTORS["passphrase"].replace("ü", "u\u0308"))
     assert folder.key == KEY
     assert folder.folders == {"2026"}
@@ -65,18 +65,18 @@ def test_it_reads_the_vectors_with_the_passphrase_however_its_umlaut_is_typed(st
     assert KEY.open("label", b64decode(json.loads(VECTORS["slot"])["label"])) == b"first"
 
 
-def test_it_reads_the_names_of_the_vectors(store: Path) -> None:
+def test_reader_decrypts_the_names_in_the_vectors(store: Path) -> None:
     longest = max(VECTORS["names"], key=len)
     (store / VECTORS["names"][longest]).mkdir(parents=True)
     assert read_with(store, KEY).folders == {"2026", longest, longest.removesuffix("/a")}
 
 
-def test_the_page_says_how_to_write_the_pieces_of_the_vectors() -> None:
+def test_documented_format_reproduces_the_pieces_in_the_vectors() -> None:
     assert piece("data", b"Dear diary\n") == DATA
     assert piece("seal", KEY.open("seal", SEAL)) == SEAL
 
 
-def test_it_knows_compressed_pieces() -> None:
+def test_reader_supports_compressed_pieces() -> None:
     assert KEY.open("data", piece("data", zstandard.compress(b"a" * 999), codec=1)) == b"a" * 999
 
 
@@ -98,7 +98,7 @@ def test_a_generated_passphrase_may_be_typed_loosely(between: str) -> None:
         ({}, "Grüne Wiese", "no slot"),
     ],
 )
-def test_it_refuses_other_keys(store: Path, change: dict, passphrase: str, why: str) -> None:
+def test_reader_rejects_wrong_keys_and_key_derivation_parameters(store: Path, change: dict, passphrase: str, why: str) -> None:
     kdf = json.loads(VECTORS["kdf.json"]) | change
     (store / RECORDS / "keys/kdf.json").write_text(json.dumps(kdf))
     with pytest.raises(RefusedError, match=why):
@@ -126,7 +126,7 @@ FORGED = {
 
 
 @pytest.mark.parametrize("how", FORGED)
-def test_it_refuses_what_no_writer_wrote(store: Path, how: str) -> None:
+def test_reader_rejects_forged_files(store: Path, how: str) -> None:
     name, content, why = FORGED[how]
     (store / name).write_bytes(content)
     with pytest.raises(RefusedError, match=why):
