@@ -15,19 +15,19 @@ PUT_BACK = (
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_an_answered_quorum_write_is_on_a_majority_and_later_quorum_reads_show_it(
+def test_acknowledged_quorum_write_is_on_a_majority_and_visible_to_quorum_reads(
     seed: int,
 ) -> None:
     ended = play(make("quorum", seed))
     assert ended.failure is None, encode(ended.schedule) + ended.where
 
 
-def test_a_quorum_that_was_only_assumed_is_found() -> None:
+def test_simulation_detects_a_quorum_that_was_only_assumed() -> None:
     with broken("takes every node to hold everything"):
         assert any(play(make("quorum", seed)).failure for seed in range(10))
 
 
-def test_a_holder_that_is_put_back_and_votes_at_once_is_found() -> None:
+def test_simulation_detects_a_restored_node_that_votes_immediately() -> None:
     schedule = decode(PUT_BACK.read_bytes())
     with broken("votes though it was put back"):
         assert play(schedule).failure
