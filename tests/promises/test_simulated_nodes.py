@@ -13,22 +13,22 @@ SEEDS = (0, 1, 2, 3, 20, 25, 42)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_whatever_the_network_does_nothing_is_lost_and_all_come_to_agree(seed: int) -> None:
+def test_cluster_converges_without_loss_despite_network_faults(seed: int) -> None:
     ended = play(make("whole", seed))
     assert ended.failure is None, encode(ended.schedule) + ended.where
 
 
-def test_nodes_that_know_one_other_are_linked_to_all_once_all_faults_end() -> None:
+def test_nodes_that_know_one_peer_form_a_full_mesh_once_faults_end() -> None:
     ended = play(make("mesh", 0))
     assert ended.failure is None, encode(ended.schedule) + ended.where
 
 
-def test_a_seed_gives_the_same_whole_run_again() -> None:
+def test_same_seed_reproduces_a_whole_cluster_run() -> None:
     first, again = (play(make("whole", 1)).trace for _ in range(2))
     assert first == again != ""
 
 
-def test_who_is_there_is_known_by_all_and_nobody_is_blamed_for_what_he_did_not_do() -> None:
+def test_failure_detector_finds_failed_nodes_without_false_suspicions() -> None:
     def all_see(*wanted: tuple[int, int, str]) -> list[Step]:
         pairs = dict.fromkeys(permutations(range(3), 2), "active")
         pairs |= {(a, b): presence for a, b, presence in wanted}
@@ -76,6 +76,6 @@ def test_who_is_there_is_known_by_all_and_nobody_is_blamed_for_what_he_did_not_d
     assert ended.failure is None, ended.where
 
 
-def test_a_defect_of_the_links_is_found() -> None:
+def test_simulation_detects_a_defect_in_peer_connections() -> None:
     with broken("moves data before the clocks agree"):
         assert any(play(make("whole", seed)).failure for seed in range(10))
