@@ -17,13 +17,13 @@ SEEDS = {
 
 
 @pytest.mark.parametrize("some", SEEDS)
-def test_whatever_happens_nothing_is_lost_and_all_come_to_agree(some: str) -> None:
+def test_repositories_converge_without_loss_for_random_schedules(some: str) -> None:
     ended = [play(make("small", seed)) for seed in SEEDS[some]]
     assert [encode(one.schedule) + one.where for one in ended if one.failure] == []
 
 
 @pytest.mark.parametrize("path", SCHEDULES, ids=lambda path: path.stem)
-def test_what_once_failed_holds_now(path: Path) -> None:
+def test_regression_schedule_passes(path: Path) -> None:
     ended = play(decode(path.read_bytes()))
     assert ended.failure is None, ended.where
 
@@ -43,7 +43,7 @@ def test_a_seed_gives_the_same_run_again() -> None:
         "thins out all but the latest",
     ],
 )
-def test_a_defect_is_found_and_made_small(name: str) -> None:
+def test_injected_defect_is_found_and_its_schedule_is_shrunk(name: str) -> None:
     with broken(name):
         ended = next(one for seed in range(300) if (one := play(make("small", seed))).failure)
         least = shrink(ended.schedule, lambda other: play(other).kind == ended.kind)
