@@ -92,7 +92,7 @@ SHAPES = {
 }
 
 
-def test_a_request_without_a_version_is_never_answered_without_a_head(node: NodeProcess) -> None:
+def test_request_without_an_http_version_never_gets_a_bare_body(node: NodeProcess) -> None:
     answer = say(node, b"GET /files/f\r\n\r\n")
     assert statuses(answer) in ([400], [401])
     assert b"0123456789" not in answer
@@ -125,7 +125,7 @@ BODIES = {
 
 
 @pytest.mark.parametrize("name", BODIES)
-def test_a_chunked_body_is_taken_as_all_take_it_or_refused(
+def test_chunked_body_is_parsed_in_the_standard_way_or_rejected(
     node: NodeProcess, client: httpx.Client, name: str
 ) -> None:
     field, body, expected = BODIES[name]
@@ -142,7 +142,7 @@ def test_a_chunked_body_is_taken_as_all_take_it_or_refused(
         assert client.get("/files/hidden").status_code == 404
 
 
-def test_who_waits_for_a_go_ahead_gets_one_or_a_refusal(node: NodeProcess) -> None:
+def test_expect_100_continue_gets_a_continue_or_an_error(node: NodeProcess) -> None:
     expect = "Expect: 100-continue"
     with socket.create_connection(("127.0.0.1", node.port), 10) as talk:
         talk.sendall(head(node, "PUT /files/go", "Content-Length: 3", expect))
@@ -162,7 +162,7 @@ def test_a_body_that_ends_before_its_length_stores_nothing(node: NodeProcess) ->
     assert 201 not in statuses(say(node, data, ends=True))
 
 
-def test_what_follows_a_body_is_the_next_request(node: NodeProcess, client: httpx.Client) -> None:
+def test_bytes_after_a_body_belong_to_the_next_request(node: NodeProcess, client: httpx.Client) -> None:
     answer = say(node, head(node, "PUT /files/two", "Content-Length: 2") + b"abcdef")
     assert statuses(answer)[0] in {201, 400}
     if client.get("/files/two").status_code == 200:
@@ -173,7 +173,7 @@ def test_a_socket_that_is_half_closed_is_answered(node: NodeProcess) -> None:
     assert statuses(say(node, head(node, GET), ends=True)) in ([200], [])
 
 
-def test_ten_thousand_requests_at_once_are_answered_in_order_or_refused(node: NodeProcess) -> None:
+def test_ten_thousand_pipelined_requests_are_served_in_order_or_refused(node: NodeProcess) -> None:
     before = memory_of(node)
     answer = say(node, head(node, "GET /system/health") * 10_000)
     assert set(statuses(answer)) <= {200, 429}
@@ -280,7 +280,7 @@ RANGES = {
 
 
 @pytest.mark.parametrize("text", RANGES, ids=range(len(RANGES)))
-def test_a_range_is_served_exactly_or_refused(node: NodeProcess, text: str) -> None:
+def test_range_request_is_served_exactly_or_rejected(node: NodeProcess, text: str) -> None:
     expected = RANGES[text]
     field = b"Range: " + text.encode()
     answer = say(node, head(node, GET)[:-2] + field + b"\r\n\r\n")
@@ -306,7 +306,7 @@ def test_a_cursor_of_another_node_starts_again(client: httpx.Client, tmp_path: P
 # Browsers
 
 
-def test_a_page_of_another_site_may_neither_read_nor_write(
+def test_cross_origin_page_can_neither_read_nor_write(
     node: NodeProcess, client: httpx.Client
 ) -> None:
     origin = {"Origin": "https://evil.example"}
@@ -321,7 +321,7 @@ def test_a_page_of_another_site_may_neither_read_nor_write(
     assert "access-control-allow-origin" not in client.get("/files/f", headers=origin).headers
 
 
-def test_an_open_node_answers_to_no_name_but_its_own(tmp_path: Path) -> None:
+def test_node_without_auth_rejects_foreign_host_headers(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--auth", "disabled") as node:
         for host in ("evil.example", "127.0.0.1.evil.example", "localhost.evil", "[::1].x", "0"):
             reply = httpx.get(f"{node.url}/files", headers={"Host": host})
@@ -338,7 +338,7 @@ def test_an_open_node_answers_to_no_name_but_its_own(tmp_path: Path) -> None:
 # Clients that hold connections open
 
 
-def test_who_reads_nothing_costs_little_and_the_others_are_served(
+def test_clients_that_never_read_use_little_memory_and_block_nobody(
     node: NodeProcess, client: httpx.Client
 ) -> None:
     wanted = [head(node, "GET /files/large")] * 40
@@ -362,7 +362,7 @@ def test_who_reads_nothing_costs_little_and_the_others_are_served(
     wait_until(lambda: client.get("/files/large").status_code == 200)
 
 
-def test_idle_streams_cost_little_and_are_let_go(node: NodeProcess, client: httpx.Client) -> None:
+def test_idle_event_streams_use_little_memory_and_are_released(node: NodeProcess, client: httpx.Client) -> None:
     def sockets() -> int:
         found = 0
         for one in Path(f"/proc/{node.process.pid}/fd").iterdir():
