@@ -17,7 +17,7 @@ def require_invariants(result: Result) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_the_four_invariants_hold_for_a_drawn_script(base: Path, seed: int) -> None:
+def test_the_four_invariants_hold_for_a_random_script(base: Path, seed: int) -> None:
     result = run_seed(base / "run", seed)
     require_invariants(result)
     assert result.covered
