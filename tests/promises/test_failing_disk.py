@@ -166,7 +166,9 @@ def _answers(client: httpx.Client) -> bool:
 
 
 @pytest.mark.parametrize("spare", [0, 3])
-def test_running_out_of_file_descriptors_fails_requests_cleanly_and_recovers(tmp_path: Path, spare: int) -> None:
+def test_running_out_of_file_descriptors_fails_requests_cleanly_and_recovers(
+    tmp_path: Path, spare: int
+) -> None:
     with NodeProcess(tmp_path / "a") as node, ExitStack() as stack:
         clients = [stack.enter_context(node.client()) for _ in range(12)]
         kept = {f"f{n}": noise(30_000, n) for n in range(20)}

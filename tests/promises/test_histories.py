@@ -22,7 +22,9 @@ def test_every_history_is_explained(base: Path, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_nothing_is_lost_when_servers_are_restored_from_older_backups(base: Path, seed: int) -> None:
+def test_nothing_is_lost_when_servers_are_restored_from_older_backups(
+    base: Path, seed: int
+) -> None:
     assert judge(base / "run", make(seed, (1, 5)[seed % 2], goes_back=True)).wrong == []
 
 

@@ -475,7 +475,9 @@ def test_every_caller_gets_the_status_that_its_permissions_imply(
 
 
 @pytest.mark.parametrize(("method", "row"), PATH_CASES)
-def test_denied_path_is_indistinguishable_from_a_missing_path(desk: Desk, method: str, row: Row) -> None:
+def test_denied_path_is_indistinguishable_from_a_missing_path(
+    desk: Desk, method: str, row: Row
+) -> None:
     """The responses for a denied path that exists and one that does not are identical."""
     denied = [caller for caller in desk.callers if caller.flags is not None]
     if row.needs_grant:

@@ -98,7 +98,9 @@ def test_a_generated_passphrase_may_be_typed_loosely(between: str) -> None:
         ({}, "Grüne Wiese", "no slot"),
     ],
 )
-def test_reader_rejects_wrong_keys_and_key_derivation_parameters(store: Path, change: dict, passphrase: str, why: str) -> None:
+def test_reader_rejects_wrong_keys_and_key_derivation_parameters(
+    store: Path, change: dict, passphrase: str, why: str
+) -> None:
     kdf = json.loads(VECTORS["kdf.json"]) | change
     (store / RECORDS / "keys/kdf.json").write_text(json.dumps(kdf))
     with pytest.raises(RefusedError, match=why):

@@ -5,7 +5,9 @@ from pathlib import Path
 from tests.tools.shared.rounds import Shared
 
 
-def test_three_processes_lose_and_duplicate_nothing_when_their_backends_fail(tmp_path: Path) -> None:
+def test_three_processes_lose_and_duplicate_nothing_when_their_backends_fail(
+    tmp_path: Path,
+) -> None:
     world = Shared(tmp_path, 3, print, large=20 << 20)
     world.pause_s = 0.25  # the test covers fault timing, not throughput
     try:

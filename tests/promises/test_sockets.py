@@ -162,7 +162,9 @@ def test_a_body_that_ends_before_its_length_stores_nothing(node: NodeProcess) ->
     assert 201 not in statuses(say(node, data, ends=True))
 
 
-def test_bytes_after_a_body_belong_to_the_next_request(node: NodeProcess, client: httpx.Client) -> None:
+def test_bytes_after_a_body_belong_to_the_next_request(
+    node: NodeProcess, client: httpx.Client
+) -> None:
     answer = say(node, head(node, "PUT /files/two", "Content-Length: 2") + b"abcdef")
     assert statuses(answer)[0] in {201, 400}
     if client.get("/files/two").status_code == 200:
@@ -362,7 +364,9 @@ def test_clients_that_never_read_use_little_memory_and_block_nobody(
     wait_until(lambda: client.get("/files/large").status_code == 200)
 
 
-def test_idle_event_streams_use_little_memory_and_are_released(node: NodeProcess, client: httpx.Client) -> None:
+def test_idle_event_streams_use_little_memory_and_are_released(
+    node: NodeProcess, client: httpx.Client
+) -> None:
     def sockets() -> int:
         found = 0
         for one in Path(f"/proc/{node.process.pid}/fd").iterdir():

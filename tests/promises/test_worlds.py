@@ -27,13 +27,17 @@ def addresses() -> Iterator[Addresses]:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_nobody_loses_what_nobody_deleted(addresses: Addresses, base: Path, seed: int) -> None:
+def test_no_undeleted_file_is_lost_in_a_random_world(
+    addresses: Addresses, base: Path, seed: int
+) -> None:
     verdict = judge(addresses, base / "world", draw(seed))
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
 @pytest.mark.parametrize("name", KINDS)
-def test_nobody_loses_anything_by(addresses: Addresses, base: Path, name: str) -> None:
+def test_no_file_is_lost_by_each_kind_of_disturbance(
+    addresses: Addresses, base: Path, name: str
+) -> None:
     verdict = judge(addresses, base / "world", draw(1, [name], [name]))
     assert not verdict.wrong, "\n".join(verdict.log)
 
@@ -54,27 +58,27 @@ def truth() -> Truth:
     return truth
 
 
-def test_what_nobody_ended_has_to_be_there(truth: Truth) -> None:
+def test_checker_reports_a_missing_undeleted_version_as_lost(truth: Truth) -> None:
     assert truth.lost({PLAN}, before={PLAN}) == []
     assert truth.lost(set(), before={PLAN}) == ["lost: '1' of plan.txt (by Ada)"]
     assert truth.lost(set(), before=set()) == [], "it was not there before this pass"
     assert truth.lost(set()) == ["lost: '1' of plan.txt (by Ada)"]
 
 
-def test_what_somebody_deleted_who_saw_it_may_go_and_not_return(truth: Truth) -> None:
+def test_checker_allows_a_seen_version_to_be_deleted_but_not_to_return(truth: Truth) -> None:
     truth.ended("Bob", PLAN, "deleted")
     assert truth.lost(set()) == []
     assert truth.back({PLAN}) == ["back: '1' of plan.txt, deleted by Bob"]
 
 
-def test_a_deletion_ends_only_what_its_author_saw(truth: Truth) -> None:
+def test_deletion_covers_only_the_versions_that_its_author_saw(truth: Truth) -> None:
     truth.ended("Ada", PLAN, "deleted")
     truth.made("Ada", PLAN)
     truth.ended("Bob", PLAN, "deleted")
     assert truth.lost(set()) == ["lost: '1' of plan.txt (by Ada)"]
 
 
-def test_of_versions_that_were_kept_one_has_to_stay(truth: Truth) -> None:
+def test_one_of_the_kept_versions_of_a_conflict_must_remain(truth: Truth) -> None:
     truth.made("Bob", NEWER)
     for who in ("Bob", "Ada"):
         truth.saw(who, {PLAN, NEWER}, {PLAN, NEWER})
@@ -88,7 +92,7 @@ def test_of_versions_that_were_kept_one_has_to_stay(truth: Truth) -> None:
     assert truth.lost(set()) == []
 
 
-def test_who_renames_what_stayed_of_versions_that_were_kept_loses_none(
+def test_renaming_the_remaining_version_of_a_conflict_loses_nothing(
     addresses: Addresses, base: Path
 ) -> None:
     settled = [["next", "settled-crosswise"]] * 3
@@ -98,7 +102,7 @@ def test_who_renames_what_stayed_of_versions_that_were_kept_loses_none(
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
-def test_what_nobody_made_is_foreign_and_what_nobody_put_there_misplaced(truth: Truth) -> None:
+def test_checker_reports_foreign_and_misplaced_content(truth: Truth) -> None:
     assert truth.foreign({PLAN}) == []
     assert truth.foreign({("key", "signing.key")}) == ["foreign: 'key' at signing.key"]
     assert truth.foreign({("1", "secret.txt")}) == ["misplaced: '1' at secret.txt"]
