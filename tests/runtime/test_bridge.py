@@ -44,7 +44,7 @@ async def test_a_stop_iteration_does_not_leave_the_caller_waiting() -> None:
 async def _cancel_by_asyncio(work: Callable[[], None], started: threading.Event) -> None:
     task = asyncio.create_task(bridge.run(work))
     await asyncio.to_thread(started.wait, 5)
-    for _ in range(3):  # impatience does not help
+    for _ in range(3):  # repeated cancellation has no further effect
         task.cancel()
         await asyncio.sleep(0)
     with pytest.raises(asyncio.CancelledError):
@@ -67,7 +67,7 @@ async def test_cancelled_caller_waits_for_the_thread_to_finish(
 
     def work() -> None:
         started.set()
-        time.sleep(0.1)  # is cancelled meanwhile
+        time.sleep(0.1)  # the caller is cancelled during this sleep
         done.set()
         if fails:
             raise ValueError("too late to matter")
@@ -140,4 +140,4 @@ def test_long_call_stops_when_its_caller_is_cancelled() -> None:
             time.sleep(0.001)
 
     asyncio.run(asyncio.wait_for(_cancel_by_asyncio(work, started), 5))
-    bridge.raise_if_cancelled()  # who was not called by anybody goes on
+    bridge.raise_if_cancelled()  # no effect outside a bridged call

@@ -1,4 +1,4 @@
-"""Chunks are made smaller and back, by any number of threads, with few tools."""
+"""Chunk compression is thread-safe and reuses a small pool of compressors."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor

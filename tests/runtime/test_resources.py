@@ -1,4 +1,4 @@
-"""How much the C library holds is a matter of a whole process, so each of these is one."""
+"""Allocator settings affect a whole process, so each test runs in a subprocess."""
 
 import subprocess
 import sys

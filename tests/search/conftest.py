@@ -1,4 +1,4 @@
-"""An index of a repository, and short words for looking into it."""
+"""A repository with a search index, and helpers for querying it."""
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -31,7 +31,7 @@ class OwnWorker:
 
     @cached_property
     def index(self) -> Index:
-        """Opened when it is first called, as the process is started then."""
+        """The index, opened on first use just as the real worker starts on first use."""
         return Index(self.path)
 
     def call(self, name: str, *arguments: object, work_s: float = 0) -> object:
@@ -41,7 +41,7 @@ class OwnWorker:
             return getattr(self.index, name)(*arguments)
 
     def stop(self) -> None:
-        """Nothing runs."""
+        """Do nothing, since there is no process to stop."""
 
     def close(self) -> None:
         self.is_closed = True
@@ -56,7 +56,7 @@ class OwnWorker:
 
 
 class Kept:
-    """A repository, and an index that follows it when told to."""
+    """A repository and an index that is updated on request."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / database.FILE_NAME
@@ -78,7 +78,7 @@ class Kept:
         self.follow()
 
     def begin_again(self) -> None:
-        """Go on as after a restart."""
+        """Simulate a restart of the follower."""
         self.follower = Follower(self.repository, self.worker, self.clock)  # type: ignore[arg-type]
 
     def page(
@@ -92,13 +92,13 @@ class Kept:
         place: SearchCursor = SearchCursor(),  # noqa: B008  # frozen
         limit: int = 100,
     ) -> tuple[list[SearchMatch], SearchCursor | None]:
-        """One page of what is found."""
+        """Return one page of search results."""
         question = SearchQuery(parse_query(words), looks, folder, Access.of([rules]), allows)
         with database.reading(self.path) as index:
             return Finder(index, question).page(place, limit)
 
     def find(self, words: str, **options: object) -> list[str]:
-        """The paths that are found, in order."""
+        """Return the matching paths in result order."""
         return [from_key(one.key) for one in self.page(words, **options)[0]]  # type: ignore[arg-type]
 
 

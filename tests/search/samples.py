@@ -1,4 +1,4 @@
-"""Small files of the kinds that searches read, made as their programs make them."""
+"""Small sample documents of each searchable type, structured as their applications write them."""
 
 import lzma
 from io import BytesIO

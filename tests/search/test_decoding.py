@@ -1,4 +1,4 @@
-"""Texts are read as their programs saved them."""
+"""Text encodings are detected and decoded."""
 
 import codecs
 
@@ -39,7 +39,8 @@ def test_a_text_is_the_same_in_all_encodings(data: bytes) -> None:
     ],
 )
 def test_legacy_code_pages_are_detected_from_the_content(encoding: str, text: str) -> None:
-    # Also where only later lines tell it, and wherever the bytes that are judged end.
+    # Detection also works when only later lines reveal the encoding, and wherever the sampled
+    # bytes end.
     for whole in text, "a line\n" * 10_000 + text, *(f"{x}{text}\n" * 80 for x in ("", "x", "xx")):
         assert decode(whole.encode(encoding))[-99:] == whole[-99:]
 

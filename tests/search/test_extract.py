@@ -1,4 +1,4 @@
-"""The text of a file is what a person reads in it."""
+"""Text extraction returns the text that a reader of the file would see."""
 
 import unicodedata
 from email.message import EmailMessage

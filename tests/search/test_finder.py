@@ -1,4 +1,4 @@
-"""Finds the files that fit a question."""
+"""The finder returns the files that match a search query."""
 
 import re
 
@@ -158,7 +158,7 @@ def test_all_query_strategies_return_the_same_texts(
 
 
 def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: Kept) -> None:
-    """A text that was read long ago, for a file that is hidden, is as new as the file shown."""
+    """Text indexed earlier for a hidden file is ordered by the age of the visible file."""
     kept.take_in({"/hidden/z": b"word, early"})
     kept.take_in({"/open/a": b"word, late", "/open/b": b"word, early"})
     with pytest.MonkeyPatch.context() as patch:
@@ -168,7 +168,7 @@ def test_result_order_reveals_nothing_about_identical_files_elsewhere(kept: Kept
 
 
 def fits(hint: str, path: str) -> bool:
-    """Whether the index shows a path that has a hint."""
+    """Return whether a path matches an index hint."""
     tokens = {*name_tokens(to_key(TreePath(path))).split(" ")}
     return any({*re.findall('"([^"]*)"', one)} <= tokens for one in hint.split(" OR "))
 

@@ -1,4 +1,4 @@
-"""The index is what the tree is, whatever happened to either of them."""
+"""The search index stays consistent with the tree after changes, restarts and damage."""
 
 import random
 
@@ -132,7 +132,7 @@ def test_an_index_that_had_to_be_replaced_gets_all_files_again(kept: Kept, harm:
     kept.take_in({"/a.txt": b"text"})
     kept.worker.index._db.execute("PRAGMA user_version=1")
     kept.worker.index.close()
-    del kept.worker.index  # the process ended, and begins again
+    del kept.worker.index  # simulate a restart of the indexer process
     if harm == "removed":
         kept.path.unlink()
     elif harm == "damaged":
@@ -182,7 +182,7 @@ def test_pdfs_are_read_once_their_library_is_there(
     kept.take_in({"/a.pdf": b"%PDF"})
     assert kept.follower.counts == Counts(entries=1, texts=1)
     monkeypatch.undo()
-    kept.worker.is_lost = True  # the process begins again
+    kept.worker.is_lost = True  # restart the indexer process
     kept.begin_again()
     kept.follow()
     assert kept.follower.counts.failed == 1  # it was read, and is no PDF

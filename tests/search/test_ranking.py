@@ -1,4 +1,4 @@
-"""A score depends on the question and the file; a snippet shows where the words are."""
+"""Scores depend only on the query and the file, and snippets mark the matches."""
 
 import sqlite3
 

@@ -1,4 +1,4 @@
-"""The index is kept in step without being in the way."""
+"""Background indexing keeps the index current without slowing down clients."""
 
 import asyncio
 import random
@@ -24,7 +24,7 @@ from tests.support.repositories import put
 
 @pytest.fixture
 def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """How long it sleeps after each step."""
+    """The recorded sleep durations after each indexing step."""
     found: list[float] = []
     real = asyncio.sleep
 

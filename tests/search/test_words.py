@@ -1,4 +1,4 @@
-"""Words mean the same in questions, names and texts, in every script."""
+"""Words are normalized the same way in queries, names and texts, in every script."""
 
 import pytest
 from hypothesis import given

@@ -1,4 +1,4 @@
-"""A file that makes its reader fail costs only itself."""
+"""A file that crashes its text extractor affects no other file."""
 
 import os
 import resource
@@ -78,7 +78,7 @@ def test_decompression_bomb_affects_only_its_own_file(worker: Worker) -> None:
         with suppress(LostWorkerError):
             worker.call("read", text, "office")
     counts = worker.call("counts")
-    assert counts[2:] in ([0, 1], [1, 0])  # noted by the process itself, or by who started it
+    assert counts[2:] in ([0, 1], [1, 0])  # recorded by the indexer process or by its parent
 
 
 def test_a_process_that_cannot_start_says_why(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Everybody hears everything in order, or learns that it did not."""
+"""Every listener receives all events in order, or is told that it lagged."""
 
 import asyncio
 import threading
@@ -27,7 +27,7 @@ async def test_listeners_receive_events_published_after_they_subscribe() -> None
 
 
 async def test_a_waiting_listener_wakes_up() -> None:
-    """At a set time with an empty batch, and then for an event."""
+    """The listener wakes at a set time with an empty batch, and then for an event."""
     bus: Bus[int] = Bus()
     with bus.listen() as listener:
         bus.wake_at(asyncio.get_running_loop().time() + 0.01, listener)
@@ -65,7 +65,7 @@ def test_dropped_events_are_always_reported_as_lag(steps: list[str], limit: int)
                     published += 1
                 elif known < published:
                     batch = await _next(listener)
-                    # Who lagged reads the feed, that is, all that was published so far.
+                    # A lagged listener reads the feed, which has everything published so far.
                     expected = [] if batch.lagged else list(range(known, published))
                     assert batch.events == expected
                     assert batch.lagged is (published - known > limit)

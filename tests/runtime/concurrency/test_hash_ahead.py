@@ -1,4 +1,4 @@
-"""The hash of a long file, whoever makes it."""
+"""A large file has the same hash whether it is hashed inline or in the background."""
 
 from collections.abc import Callable
 from concurrent.futures import Future
@@ -28,29 +28,29 @@ SIZES = [
 
 
 class Counting(threads.Threads):
-    """A crew that counts what it is asked for."""
+    """A worker pool that counts submitted calls."""
 
     def __init__(self) -> None:
         self.asked = 0
 
     def submit(self, call: Callable[[], Any]) -> Future[Any]:
-        """See the contract."""
+        """Count the call and submit it."""
         self.asked += 1
         return super().submit(call)
 
 
 class Busy(Counting):
-    """A crew of which nobody is ever free."""
+    """A worker pool that never has a free worker."""
 
     def submit(self, call: Callable[[], Any]) -> Future[Any]:
-        """Put it off for ever."""
+        """Count the call and never run it."""
         del call
         self.asked += 1
         return Future()
 
 
 def hashes(sizes: list[int]) -> tuple[bytes, bytes]:
-    """As it is hashed ahead, and as it should be."""
+    """Return the background hash and the expected hash."""
     plain = hasher()
     with HasherAhead() as ahead:
         for number, size in enumerate(sizes):

@@ -1,4 +1,4 @@
-"""Who waits for an event loop in another thread."""
+"""Blocking calls into an event loop that runs in another thread."""
 
 import asyncio
 from concurrent.futures import CancelledError

@@ -1,4 +1,4 @@
-"""What fails starts again, later and later; what is stopped has stopped."""
+"""The supervisor restarts failed loops with backoff and waits for stopped loops to finish."""
 
 import asyncio
 
@@ -43,7 +43,7 @@ async def test_a_loop_that_fails_is_called_again() -> None:
     async def loop() -> None:
         calls.append(1)
         if len(calls) == 2:
-            raise asyncio.CancelledError  # of something it waited for
+            raise asyncio.CancelledError  # as if an awaited task was cancelled
         if len(calls) < 4:
             raise ValueError("again")
         recovered.set()

@@ -1,4 +1,4 @@
-"""Several things side by side: one failure, no task left, no cancellation lost."""
+"""Concurrent tasks raise one failure, leave no task running and lose no cancellation."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -44,7 +44,7 @@ async def test_a_cancellation_that_meets_a_failure_is_not_lost() -> None:
         try:
             await asyncio.Event().wait()
         finally:
-            # While this cleans up, the work has failed already; now comes the cancellation.
+            # Cancel during cleanup, after the other task has already failed.
             tasks[0].cancel()
             await asyncio.sleep(0)
 

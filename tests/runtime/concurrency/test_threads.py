@@ -1,4 +1,4 @@
-"""A pool of threads works on, however many of its threads wait for somebody else."""
+"""The thread pool keeps making progress no matter how many of its threads are blocked."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""Waiting at a limited rate with real time, and what a bucket lets pass over any history."""
+"""Rate limiting: throttle delays, and token bucket bounds for any sequence of transfers."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Old or new, never a part; and the order of the steps that makes it so."""
+"""Atomic writes leave the old or the new content, and sync in the required order."""
 
 import os
 import stat

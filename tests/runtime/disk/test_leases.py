@@ -1,4 +1,4 @@
-"""Whether a program writes to a file, asked of the kernel, whatever the disk."""
+"""Detecting through the kernel whether a file is open for writing, on any file system."""
 
 import errno
 import fcntl
@@ -27,7 +27,7 @@ def asked(path: Path) -> bool:
 def test_writer_is_detected_without_false_positives(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    """A server without delegations or oplocks refuses every lease, as fcntl(2) has it: EAGAIN."""
+    """A server without delegations or oplocks refuses every lease with EAGAIN (fcntl(2))."""
     real = fcntl.fcntl
 
     def refuse(handle: int, command: int, value: int = 0) -> int:
