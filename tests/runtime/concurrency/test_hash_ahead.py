@@ -63,7 +63,7 @@ def hashes(sizes: list[int]) -> tuple[bytes, bytes]:
 
 @settings(max_examples=25)
 @given(st.lists(st.sampled_from(SIZES), max_size=5))
-def test_the_hash_does_not_depend_on_how_the_bytes_came(sizes: list[int]) -> None:
+def test_hash_does_not_depend_on_piece_sizes(sizes: list[int]) -> None:
     ahead, plain = hashes(sizes)
     assert ahead == plain
 
