@@ -15,12 +15,12 @@ from aeorsync.runtime.concurrency.supervisor import Supervisor
     ("failures", "jitter", "seconds"),
     [(1, 1.0, 0.5), (2, 1.0, 1.0), (3, 1.0, 2.0), (3, 0.0, 1.0), (8, 1.0, 60.0), (8, 0.0, 30.0)],
 )
-def test_the_pause_doubles_up_to_its_cap(failures: int, jitter: float, seconds: float) -> None:
+def test_backoff_doubles_up_to_its_cap(failures: int, jitter: float, seconds: float) -> None:
     assert backoff(failures, 0.5, 60.0, jitter) == seconds
 
 
 @given(st.integers(0, 10**9), st.floats(0.001, 10), st.floats(10, 1000), st.floats(0, 1))
-def test_a_pause_is_never_longer_than_its_cap_nor_zero(
+def test_backoff_is_positive_and_never_exceeds_its_cap(
     failures: int, base: float, cap: float, jitter: float
 ) -> None:
     pause = backoff(failures, base, cap, jitter)
@@ -57,7 +57,7 @@ async def test_a_loop_that_fails_is_called_again() -> None:
     assert len(calls) == 4
 
 
-def test_pauses_grow_while_a_loop_fails_and_start_again_after_a_long_run(
+def test_backoff_grows_with_failures_and_resets_after_a_long_run(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     counts: list[int] = []
