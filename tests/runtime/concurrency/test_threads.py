@@ -46,7 +46,7 @@ def test_replacement_threads_are_limited(pool: Workers, monkeypatch: pytest.Monk
     assert not wait(asking, 10).not_done
 
 
-def test_errors_and_cancelled_calls_are_those_of_the_caller(pool: Workers) -> None:
+def test_pool_survives_failing_and_cancelled_calls(pool: Workers) -> None:
     with pytest.raises(ZeroDivisionError):
         pool.submit(lambda: 1 / 0).result(10)
     goes_on = threading.Event()
@@ -58,7 +58,7 @@ def test_errors_and_cancelled_calls_are_those_of_the_caller(pool: Workers) -> No
     assert pool.submit(lambda: 2).result(10) == 2
 
 
-def test_where_the_system_allows_no_more_threads_calls_wait_or_are_never_made(
+def test_calls_are_queued_or_rejected_when_no_thread_can_be_started(
     pool: Workers,
 ) -> None:
     refusing = patch.object(threading.Thread, "start", side_effect=RuntimeError("no thread"))
