@@ -11,7 +11,7 @@ from aeorsync.runtime.disk import durable
 
 
 @pytest.mark.parametrize(("umask", "given"), [(0, {}), (0o777, {"mode": 0o644})])
-def test_a_file_written_once_replaces_the_old_whole_with_its_mode_whatever_the_umask(
+def test_write_once_replaces_the_file_and_sets_its_mode_regardless_of_umask(
     tmp_path: Path, umask: int, given: dict[str, int]
 ) -> None:
     path = tmp_path / "key"
@@ -49,7 +49,7 @@ def test_a_failure_before_the_rename_leaves_the_old_file_alone(
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_data_is_durable_before_its_name_and_the_name_before_the_return(
+def test_data_is_synced_before_the_rename_and_the_directory_after_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     steps = Mock()
@@ -80,7 +80,7 @@ def test_syncing_a_non_directory_fails(tmp_path: Path) -> None:
         durable.sync_folder(tmp_path / "file")
 
 
-def test_to_start_writing_changes_nothing_and_never_fails(tmp_path: Path) -> None:
+def test_start_writing_changes_no_content_and_never_fails(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(b"x" * 100_000)
     descriptor = os.open(path, os.O_RDWR)
@@ -93,7 +93,7 @@ def test_to_start_writing_changes_nothing_and_never_fails(tmp_path: Path) -> Non
     assert path.read_bytes() == b"x" * 100_000
 
 
-def test_folders_are_made_with_those_above_and_are_durable(
+def test_folders_are_created_with_their_parents_and_synced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[Path] = []
