@@ -45,7 +45,7 @@ def test_legacy_code_pages_are_detected_from_the_content(encoding: str, text: st
         assert decode(whole.encode(encoding))[-99:] == whole[-99:]
 
 
-def test_without_the_library_old_files_have_the_most_common_code_page(
+def test_legacy_text_falls_back_to_cp1252_without_the_detection_library(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(decoding, "HAS_GUESSES", False)
