@@ -87,7 +87,7 @@ def test_links_notes_and_comments_of_an_open_document_leave_the_words_around_the
     ]
 
 
-def test_a_letterhead_is_read_after_the_letter() -> None:
+def test_letterhead_text_follows_the_body_text() -> None:
     with ZipFile(BytesIO(samples.odt("ACME"))) as made:
         head = made.read("content.xml").decode()
     file = BytesIO(samples.odt("Dear Ada"))
@@ -101,7 +101,7 @@ def test_a_sheet_has_its_name_and_numbers_as_people_write_them() -> None:
     assert read_text("sheet", data) == "Costs\nInvoice 20260117\nSum 12.5\n"
 
 
-def test_a_page_has_what_a_reader_sees() -> None:
+def test_html_extraction_returns_only_visible_text() -> None:
     data = b"""<!doctype html><title>A page</title><style>p { color: red }</style>
         <script>var hidden = "<p>no</p>"</script><template><p>nor this</p></template>
         <p>caf&eacute; <b>b</b>old<br>next</p><p>last"""
@@ -110,7 +110,7 @@ def test_a_page_has_what_a_reader_sees() -> None:
     assert read_text("page", data).strip() == "да"
 
 
-def test_a_mail_has_its_head_its_texts_and_the_names_of_attachments() -> None:
+def test_mail_extraction_returns_headers_bodies_and_attachment_names() -> None:
     mail = EmailMessage()
     mail["Subject"] = "Kündigung des Vertrags über die Räume am Markt zum Ende des nächsten Jahres"
     mail["From"] = "Jürgen Groß <juergen@example.org>"
@@ -137,7 +137,7 @@ def test_mails_of_old_programs_are_read_in_their_encodings() -> None:
     assert "=?utf-8?B?a?=" in read_text("mail", b"Subject: =?utf-8?B?a?=\n\n")
 
 
-def test_of_a_long_text_the_beginning_is_read() -> None:
+def test_long_text_is_truncated() -> None:
     assert len(read_text("text", b"word " * MAX_TEXT)) == MAX_TEXT
     long = samples.docx(*["x" * 10_000] * 150)
     assert len(read_text("office", long)) == MAX_TEXT
@@ -175,7 +175,7 @@ def test_an_old_document_has_its_text_notes_and_tables_but_no_codes(name: str) -
     assert sorted(words) == sorted(written.split())
 
 
-def test_an_old_presentation_has_its_slides_and_notes_but_not_their_patterns() -> None:
+def test_legacy_presentation_yields_slides_and_notes_but_no_master_text() -> None:
     lines = read_text("document", samples.saved("talk.ppt")).splitlines()
     assert lines == ["First slide of Müller", "second line", "Привет 日本語", "spoken note"]
 
@@ -231,7 +231,7 @@ def test_unterminated_markup_is_scanned_once_and_yields_no_text(opening: bytes) 
     assert read_text("page", b"word " + opening * 2000).split() == ["word"]
 
 
-def test_marks_are_sorted_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_combining_marks_are_normalized_in_bounded_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     lengths, normalize = [], unicodedata.normalize
     monkeypatch.setattr(
         unicodedata,
@@ -242,7 +242,7 @@ def test_marks_are_sorted_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> No
     assert max(lengths) < 300
 
 
-def test_a_letter_stays_with_its_marks_wherever_it_stands() -> None:
+def test_combining_marks_stay_with_their_letter_at_any_offset() -> None:
     text = "xが한é" * 1000
     assert read_text("text", unicodedata.normalize("NFD", text).encode()) == text
 
