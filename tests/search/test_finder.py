@@ -34,7 +34,7 @@ def full(kept: Kept) -> Kept:
     return kept
 
 
-def test_names_and_texts_are_found_the_best_first(full: Kept) -> None:
+def test_name_and_content_matches_are_ranked_best_first(full: Kept) -> None:
     names = ["/docs/old/report-2024.md", "/docs/annual report.txt"]
     texts = ["/docs/notes.txt", "/home/diary.txt"]
     assert full.find("report") == names + texts
@@ -56,7 +56,7 @@ def test_words_of_scripts_without_spaces_are_found_in_names_and_texts(full: Kept
     assert full.find("会") == full.find("下午") == ["/home/会议.txt"]
 
 
-def test_a_folder_can_be_found_and_looked_into(full: Kept) -> None:
+def test_folder_can_be_found_and_used_as_the_search_scope(full: Kept) -> None:
     assert full.find("old") == ["/docs/old"]
     assert full.find("report", folder=to_key(parse("/docs/old"))) == ["/docs/old/report-2024.md"]
     assert full.find("report", folder=to_key(parse("/home"))) == ["/home/diary.txt"]
@@ -84,7 +84,7 @@ def test_pagination_returns_every_match_once(
     assert len(found) == len(set(found)) == len(names) + len(texts)
 
 
-def test_what_is_hidden_is_left_out_before_anything_is_counted(
+def test_hidden_files_are_filtered_before_pagination(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(finder, "ROUND", 3)
