@@ -82,7 +82,7 @@ def test_equal_files_are_read_once(kept: Kept) -> None:
     assert kept.follower.counts == Counts(entries=5, texts=1)
 
 
-def test_a_file_is_read_as_its_own_name_says_whatever_an_equal_one_is_called(kept: Kept) -> None:
+def test_file_type_follows_its_own_name_even_if_an_identical_file_has_another(kept: Kept) -> None:
     kept.take_in({"/a.pdf": samples.docx("word"), "/hidden.html": b"<tag>"})
     change(kept, lambda draft: rename(draft, parse("/a.pdf"), parse("/a.docx")))
     kept.take_in({"/open.txt": b"<tag>"})
@@ -104,7 +104,7 @@ def test_a_file_that_is_renamed_just_before_it_is_read_is_found(
     assert kept.find("word") == ["/b.txt"]
 
 
-def test_of_a_conflict_the_winner_counts(kept: Kept) -> None:
+def test_only_the_conflict_winner_is_indexed(kept: Kept) -> None:
     other = memory_repository(8, kept.clock)
     put(kept.repository, "/a.txt", b"ours")
     put(other, "/a.txt", b"theirs")
@@ -164,7 +164,7 @@ def test_missing_content_is_retried_later_without_side_effects(
     assert len(text_of(*row)) == len(text)  # without the pieces of the first try
 
 
-def test_a_file_that_cannot_be_read_or_is_too_large_for_it_is_counted_and_named(
+def test_unreadable_or_oversized_file_is_counted_as_failed_and_found_by_name(
     kept: Kept, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = samples.pdf("text")
