@@ -36,7 +36,7 @@ def test_whole_words_are_worth_more_than_parts() -> None:
     assert score("report.txt", "report annual") is None
 
 
-def test_a_text_is_worth_more_the_more_often_it_has_the_words() -> None:
+def test_text_score_increases_with_word_frequency() -> None:
     patterns = [word.in_texts() for word in parse_query("report")]
     scores = [text_score("report " * times, patterns) for times in range(10)]
     assert scores == sorted(scores)
@@ -58,7 +58,7 @@ def test_a_snippet_is_cut_around_the_first_match() -> None:
     assert marked("明天的会议改到下午", "会议") == ["会议"]
 
 
-def test_a_snippet_is_full_of_words_and_ends_with_a_whole_one() -> None:
+def test_snippet_collapses_whitespace_and_ends_at_a_word_boundary() -> None:
     text = "before\n\n\t\n" * 50 + "The    Annual\r\n\r\n\t\tReport" + "\n   \n after" * 500
     found = text_snippet(text, [parse_query("annual")[0].in_texts()])
     assert "The Annual Report after after" in found.text
