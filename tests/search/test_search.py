@@ -44,7 +44,7 @@ def made(kept: Kept, folder: Path) -> Search:
 
 
 @pytest.mark.parametrize("writes", [0, 50])
-async def test_the_node_pauses_only_while_clients_write_much(
+async def test_indexing_pauses_only_under_heavy_write_load(
     kept: Kept, tmp_path: Path, pauses: list[float], writes: int
 ) -> None:
     def step() -> bool:
