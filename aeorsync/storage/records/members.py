@@ -144,7 +144,7 @@ class Members:
         _LEFT.write(self._repository, sorted(others))
 
     def left(self) -> frozenset[int]:
-        """Return the members of clusters that this node, or another one of its cluster, left."""
+        """Return the members of clusters that any node of this cluster has left."""
         return self._left(self._children())
 
     def _left(self, children: list[Child]) -> frozenset[int]:

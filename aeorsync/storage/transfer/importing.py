@@ -1,18 +1,19 @@
 """Imports an archive that `storage.transfer.exporting` wrote.
 
-Its entries are joined like those of a peer. So a path that was changed on both sides is in
-conflict, nothing is lost, and importing an archive again changes nothing. The steps:
+The archive's entries are merged like entries from a peer. A path that was changed on both sides
+therefore becomes a conflict, nothing is lost, and importing the same archive again changes
+nothing. The steps are:
 
 1. Verify every checksum, chunk and entry of the archive.
-2. Read every file in it that is new here, and check its content hash.
+2. Read every file that is new to this node, and check its content hash.
 3. Store the chunks.
-4. Join the entries, with one commit for each page.
+4. Merge the entries, with one commit per page.
 
-All errors in the archive are found in steps 1 and 2, when nothing has been changed yet. After a
-crash in step 3 or 4, importing again adds the rest.
+All errors in the archive are found in steps 1 and 2, before anything is changed. After a crash in
+step 3 or 4, importing again adds the remaining data.
 
-Versions that were purged are left out. Their chunks are stored with all others, so this node then
-does its part of those purges again.
+Purged versions are skipped. Their chunks are stored along with all other chunks, so this node then
+repeats its share of those purges.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -54,7 +55,7 @@ class Imported:
     header: Header
     entries: int = 0  # number of entries in the archive
     skipped: int = 0  # number of skipped entries of the system namespace
-    changed: int = 0  # number of entries that changed here
+    changed: int = 0  # number of entries that changed on this node
     conflicts: int = 0  # number of changed entries that are in conflict now
 
 
@@ -65,12 +66,13 @@ def import_archive(
     system: bool = False,
     progress: Progress = quiet,
 ) -> Imported:
-    """Join the entries of an archive into a repository; durable on return.
+    """Merge the entries of an archive into a repository; durable on return.
 
-    With ``system``, API keys and the other records of the system namespace are imported, too.
-    Nothing is changed if the file is no archive, incomplete or altered, or breaks a rule
-    (`BadRequestError`), or needs chunks that neither it nor this node has, such as those of a
-    patch's base (`CorruptError`).
+    With ``system``, API keys and the other records of the system namespace are also imported.
+
+    Raises `BadRequestError` if the file is not an archive, or is incomplete, altered or invalid.
+    Raises `CorruptError` if it needs chunks that neither the archive nor this node has, such as
+    those of a patch's base. Nothing is changed in either case.
     """
     with ArchiveReader(path) as archive, closing(Catalog()) as catalog, repository.view() as view:
         purges = read_purges(repository, view)
@@ -88,7 +90,7 @@ def import_archive(
 
 @dataclass(slots=True)
 class _Import:
-    """One import."""
+    """The state of one import."""
 
     repository: Repository
     archive: ArchiveReader
@@ -149,7 +151,7 @@ class _Import:
                 ]
 
     def read_through(self, header: Header) -> None:
-        """Check the content hash of every file that is new here."""
+        """Check the content hash of every file that is new to this node."""
         reader = FileReader(_ArchiveChunkSource(self.archive, self.catalog, self.repository))
         with self.repository.view() as view:
             for page in self._pages("reading through"):
@@ -184,7 +186,7 @@ class _Import:
 
 
 class _ArchiveChunkSource:
-    """Reads chunks from the archive, others from the store; a `ChunkSource`."""
+    """A `ChunkSource` that reads from the archive and falls back to the store."""
 
     def __init__(self, archive: ArchiveReader, catalog: Catalog, repository: Repository) -> None:
         self._archive = archive

@@ -59,10 +59,10 @@ class Move:
         self._is_complete = self._has_all()
 
     def copy(self, origin: str, progress: Progress = quiet) -> None:
-        """Copy what the target lacks.
+        """Copy the chunks and tree nodes that the target lacks.
 
-        ``origin`` names the source for people. Raises `CorruptError` if something in it is
-        damaged or missing, `FullError` if the disk of the target has too little space.
+        ``origin`` is the display name of the source. Raises `CorruptError` if data in the source
+        is damaged or missing, and `FullError` if the target's disk has too little free space.
         """
         if self._is_complete:
             return
@@ -88,9 +88,9 @@ class Move:
     def finish(self, leave: Callable[[], None] = lambda: None) -> None:
         """Complete the target, then call ``leave``, which makes the source unusable.
 
-        No other process can begin to use a shared source meanwhile.
+        No other process can start using a shared source meanwhile.
 
-        Raises `BusyError` if the source was used since this began.
+        Raises `BusyError` if the source has been used since the move began.
         """
         with self._source.turn():
             require_source(self._source)
@@ -193,10 +193,10 @@ class Move:
 
 
 def require_source(source: Movable) -> None:
-    """Check that a store has the data of a node that does not run.
+    """Check that a store contains the data of a stopped node.
 
-    Raises `BusyError` if the node runs, and `CorruptError` if its data was moved away, or is not
-    complete. Raises `NotFoundError` if there is no data.
+    Raises `BusyError` if the node is running, `CorruptError` if its data was moved away or is
+    incomplete, and `NotFoundError` if there is no data.
     """
     if not is_used(source):
         raise NotFoundError("no node has its data there; nothing was changed")
