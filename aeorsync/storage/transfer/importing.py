@@ -197,8 +197,8 @@ class _ArchiveChunkSource:
         """See `ChunkSource`."""
         found: list[StoredChunk] = []
         for name in ids:
-            place = self._catalog.find(name)
-            found += self._store.peek([name]) if place is None else [self._archive.chunk(*place)]
+            location = self._catalog.find(name)
+            found += self._store.peek([name]) if location is None else [self._archive.chunk(*location)]
         return found
 
     def quarantine(self, ids: Collection[bytes]) -> None:
