@@ -152,20 +152,20 @@ class Move:
         damaged = done = 0
         total = self._source.sizes().chunks
         after = BEFORE_ALL
-        while places := self._source.places(after, _PAGE):
-            after = places[-1]
-            under_way: deque[Future[int]] = deque()
+        while locations := self._source.places(after, _PAGE):
+            after = locations[-1]
+            in_flight: deque[Future[int]] = deque()
             try:
-                for at in range(0, len(places), _BATCH):
-                    if len(under_way) == _CONCURRENT_BATCHES:
-                        damaged += under_way.popleft().result()
-                    names = [name for _, _, name, _ in places[at : at + _BATCH]]
-                    under_way.append(threads.worker_pool().submit(partial(self._copy_some, names)))
+                for at in range(0, len(locations), _BATCH):
+                    if len(in_flight) == _CONCURRENT_BATCHES:
+                        damaged += in_flight.popleft().result()
+                    names = [name for _, _, name, _ in locations[at : at + _BATCH]]
+                    in_flight.append(threads.worker_pool().submit(partial(self._copy_some, names)))
                     progress("chunks", done + at, total)
-                damaged += sum(one.result() for one in under_way)
+                damaged += sum(one.result() for one in in_flight)
             finally:
-                wait(under_way)
-            done += len(places)
+                wait(in_flight)
+            done += len(locations)
             self._target.flush()
         return damaged
 
