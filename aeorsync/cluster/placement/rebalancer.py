@@ -128,7 +128,7 @@ class Rebalancer:
         if not is_whole or owes:
             if not await self._complete():
                 return False
-            await bridge.run(self._placement.note_whole, digest, before)
+            await bridge.run(self._placement.record_complete, digest, before)
             if not is_whole:
                 self.on_change(digest, self.moves)
         await self._past.fetch_missing(digest)

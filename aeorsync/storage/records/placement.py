@@ -141,7 +141,7 @@ class Placement:
             self._mark_partial(self._now())
         return self.digest, self.whole_as
 
-    def note_whole(self, digest: str, before: str) -> None:
+    def record_complete(self, digest: str, before: str) -> None:
         """Record that this node has all content assigned to it at the time of `begin`."""
         if before == self.whole_as != digest:
             self._set_whole(digest)
