@@ -66,7 +66,7 @@ class Placement:
         # content. It is set to a different value once the placement has changed and content was
         # skipped.
         self.whole_as = _WHOLE.read(repository) or ""
-        self._parted: tuple[object, object] = (None, None)
+        self._partial_marked_for: tuple[object, object] = (None, None)
         self._known: _PlacementCache | None = None
 
     @property
@@ -91,9 +91,9 @@ class Placement:
 
         The placement may change back, and assign all content to this node, before the next check.
         """
-        before, now = self._parted, (known, self._policies.table)
+        before, now = self._partial_marked_for, (known, self._policies.table)
         if before[0] is not now[0] or before[1] is not now[1]:
-            self._parted = now
+            self._partial_marked_for = now
             if self.digest != self.whole_as:
                 self._set_whole(f"not {randomness.bits(64)}")
 
