@@ -235,7 +235,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
     received = node.wall.now_ms()
     request = await call.body(ClockRequest)
     if call.caller.is_peer:
-        node.member.roster.facts.note_reached(base_url(call.request.scope))
+        node.member.roster.facts.record_reachable_address(base_url(call.request.scope))
     reply = ClockReply(
         t0=request.t0,
         t1=received,

@@ -135,7 +135,7 @@ class NodeFactsBook:
         self.own = msgspec.structs.replace(self.own, **changes)
         self.is_told = False
 
-    def note_reached(self, address: str) -> None:
+    def record_reachable_address(self, address: str) -> None:
         """Record an address at which another node has just reached this node.
 
         If there are too many addresses, those not used since this process started are dropped
