@@ -171,7 +171,7 @@ class Mesh:
         topology = own.topology
         if topology is Topology.JOINING and not self._is_in_first_sync():
             topology = Topology.MESH
-        self._roster.facts.amend(
+        self._roster.facts.update_own(
             linked=tuple(sorted(linked)), limited=tuple(sorted(limited)), topology=topology
         )
         if not self._roster.facts.is_told:
@@ -197,7 +197,7 @@ class Mesh:
             if link is not None and link.record.meshed and facts.own is not None:
                 _log.info("not in this mesh any more", node=node_id)
                 # Any limit came from the other end, which publishes it for as long as it applies.
-                facts.amend(limited=tuple(one for one in facts.own.limited if one != node_id))
+                facts.update_own(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
     async def _rejoin(self, greeted: set[int]) -> None:

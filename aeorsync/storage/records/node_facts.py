@@ -128,7 +128,7 @@ class NodeFactsBook:
                 limited=before.limited,
             )
 
-    def amend(self, **changes: object) -> None:
+    def update_own(self, **changes: object) -> None:
         """Update this node's metadata, if it has any. `tell` publishes the change."""
         if self.own is None or all(getattr(self.own, key) == changes[key] for key in changes):
             return
@@ -149,7 +149,7 @@ class NodeFactsBook:
         if address not in own.addresses:
             stale = [one for one in own.addresses if one not in self._reached]
             used = [one for one in own.addresses if one in self._reached]
-            self.amend(addresses=_addresses((*used, address, *stale)))
+            self.update_own(addresses=_addresses((*used, address, *stale)))
 
     def all(self) -> Mapping[int, NodeFacts]:
         """Return the metadata by node id."""
