@@ -40,9 +40,9 @@ class FollowedRecords(Generic[T]):
         self._age = 1
         self._none = none
         self._known = (0, none)
-        repository.follow(self._notice, folder, *also)
+        repository.follow(self._on_change, folder, *also)
         if private_folders:
-            repository.follow_private_folders(self._notice)
+            repository.follow_private_folders(self._on_change)
         self.now()
 
     @property
@@ -72,7 +72,7 @@ class FollowedRecords(Generic[T]):
             self._known = (age, value)
         return value
 
-    def _notice(self, _: list[Change]) -> None:
+    def _on_change(self, _: list[Change]) -> None:
         self._age += 1
 
 
