@@ -320,7 +320,7 @@ class _CollectionRun:
         whole = COMPLETE.all(self.repository) if self._absent else {}
         for root, name in list(self._absent.items()):
             was_sound = self._marking.damage is None
-            if self._marking.add_kept(root, name):
+            if self._marking.add_snapshot_tree(root, name):
                 del self._absent[root]
             elif root.hex() in whole:
                 self._marking.record_missing_root(name)

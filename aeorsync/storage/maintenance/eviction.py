@@ -120,7 +120,7 @@ def plan_eviction(
     with repository.view() as view:
         marks.add_head_tree(view.head.root)
         for root, name in kept_roots(repository).items():
-            marks.add_kept(root, name)
+            marks.add_snapshot_tree(root, name)
         protected, others = _classify(view, check)
         last_good = _measure(repository, view, protected, marks, check)
         versions = _measure(repository, view, others, marks, check)

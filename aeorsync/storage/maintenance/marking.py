@@ -84,7 +84,7 @@ class Marking:
         """
         self._add_tree(root, None)
 
-    def add_kept(self, root: bytes, name: str) -> bool:
+    def add_snapshot_tree(self, root: bytes, name: str) -> bool:
         """Mark the tree of a snapshot or fork; return False if its root has not arrived yet."""
         if root in self.nodes or root == EMPTY:
             return True
