@@ -166,7 +166,7 @@ class _Source:
             base_name=below.name,
         )
         if base:
-            self.leave_out(below)
+            self.exclude_chunks(below)
         encoder = ArchiveEncoder()
         yield encoder.header(header)
         for page in _pages(self.items(below.root, target)):
@@ -179,7 +179,7 @@ class _Source:
             self.progress("entries", self.entries, 0)
         yield encoder.end()
 
-    def leave_out(self, tree: _Tree) -> None:
+    def exclude_chunks(self, tree: _Tree) -> None:
         """Mark every chunk of a tree as written, so that the export leaves it out."""
         for key, data in self._items(EMPTY, tree):
             for content in _live_files(decode_entry(data)):
