@@ -87,7 +87,7 @@ def export(
     """
     with closing(ArchiveWriter(path)) as writer, closing(Catalog()) as catalog:
         with repository.view() as view:
-            source = _Source(repository, view, catalog, progress)
+            source = _ExportSource(repository, view, catalog, progress)
             for data in source.archive(now_ms, snapshot, base):
                 writer.write(data)
         size = writer.finish()
@@ -110,7 +110,7 @@ def stream(
     early, its file has no END frame, so an import rejects it.
     """
     with closing(Catalog()) as catalog, repository.view() as view:
-        source = _Source(repository, view, catalog, quiet, borrow)
+        source = _ExportSource(repository, view, catalog, quiet, borrow)
         yield from source.archive(now_ms, snapshot, base)
         if source.forgotten:
             log.warning("a patch lacks deletions that are forgotten", count=source.forgotten)
@@ -131,7 +131,7 @@ def _find(repository: Repository, name: str) -> _Tree:
 
 
 @dataclass(slots=True)
-class _Source:
+class _ExportSource:
     """Reads the entries and chunks for an export."""
 
     repository: Repository

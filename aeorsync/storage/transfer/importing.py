@@ -198,7 +198,9 @@ class _ArchiveChunkSource:
         found: list[StoredChunk] = []
         for name in ids:
             location = self._catalog.find(name)
-            found += self._store.peek([name]) if location is None else [self._archive.chunk(*location)]
+            found += (
+                self._store.peek([name]) if location is None else [self._archive.chunk(*location)]
+            )
         return found
 
     def quarantine(self, ids: Collection[bytes]) -> None:
