@@ -1,4 +1,4 @@
-"""Nodes 1, 2 and 3. A test that is a coroutine runs in an event loop of its own."""
+"""Fixtures for nodes 1, 2 and 3. Each async test runs in its own event loop."""
 
 from collections.abc import Iterator
 from contextlib import closing

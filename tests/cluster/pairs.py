@@ -1,7 +1,7 @@
-"""Two linked nodes: ours is real, and its peer is a `FakePeer`.
+"""Helpers for two connected nodes: a real local node and a `FakePeer`.
 
-`linked` runs one bare link between them, and `Network.member` all that a node has around its
-links. Single cycles are in `tests.support.cycles`.
+`linked` runs a single peer connection between them. `Network.member` runs a complete cluster
+member. Helpers for single cycles are in `tests.support.cycles`.
 """
 
 from collections.abc import AsyncIterator
@@ -54,7 +54,7 @@ async def linked(
     commits: Bus[Committed] | None = None,
     **terms: Any,
 ) -> AsyncIterator[Link]:
-    """A link with these terms; it begins to connect at the first ``await``."""
+    """Run a peer connection with the given settings. It connects at the first ``await``."""
 
     async def claim(_: Link, node: int) -> None:
         if node == ours.head.node:
@@ -74,31 +74,31 @@ async def linked(
 
 
 def status(link: Link) -> SyncStatus:
-    """How its cycles went."""
+    """Return the sync status of a peer connection."""
     return link.peer_state().sync_status
 
 
 async def settled(link: Link, peer: FakePeer) -> None:
-    """Wait until it listens to the peer, and has no cycle left to run."""
+    """Wait until the connection listens to the peer and has no pending cycle."""
     await until(lambda: link.is_active and peer.listeners)
     await link.wait_for_pull()
 
 
 async def arrived(repository: Repository, path: str) -> None:
-    """Wait until a file is there."""
+    """Wait until a file exists."""
     await until(lambda: get(repository, path) is not None)
 
 
 @dataclass
 class Network:
-    """Our node, who answers it at which address, and whom it has called."""
+    """The local node, the peer at each address, and the addresses dialed so far."""
 
     ours: Repository
     peers: dict[str, FakePeer]
     dialed: list[str] = field(default_factory=list)
 
     def unstarted(self, wall: WallClock | None = None, facts: NodeFacts | None = None) -> Member:
-        """Our node before it runs."""
+        """Return the local node without starting it."""
         return Member(
             self.ours,
             lambda: "token",
@@ -113,7 +113,7 @@ class Network:
 
     @asynccontextmanager
     async def member(self, *addresses: str, **given: Any) -> AsyncIterator[Member]:
-        """Our node while it runs; it has pulled from these addresses."""
+        """Run the local node, after an initial pull from the given addresses."""
         member = self.unstarted(**given)
         await member.start()
         try:
@@ -130,19 +130,19 @@ class Network:
 
 
 async def add(member: Member, address: str, **terms: Any) -> None:
-    """Add a peer, and wait until it was pulled from."""
+    """Add a peer and wait for the first pull."""
     await member.add_peer(address, PeerTerms(**terms))
     await until(lambda: any(one.last_sync_at for one in member.peers() if one.address == address))
 
 
 def state(member: Member) -> PeerState:
-    """That of its only link."""
+    """Return the state of the member's only peer."""
     [only] = member.peers()
     return only
 
 
 def recorded(ours: Repository, peer: FakePeer) -> CursorRecord | None:
-    """How far we have followed the peer."""
+    """Return the saved cursor for the peer."""
     return LinkStore(ours).cursor(context(ours, peer).link)
 
 
@@ -158,16 +158,16 @@ def put_each(repository: Repository, bodies: dict[str, bytes]) -> None:
 
 
 def content_of(repository: Repository, path: str) -> Content:
-    """That of the only version at a path."""
+    """Return the content of the only version at a path."""
     return entry_at(repository, path).versions[0].content
 
 
 def versions_in_conflict(repository: Repository) -> list[bytes]:
-    """The bytes of all sides of its only conflict."""
+    """Return the contents of all versions of the repository's only conflict."""
     [conflict] = repository.conflicts()
     return sorted(b"".join(repository.read(v.content)) for v in conflict.entry.versions)
 
 
 def ids_of(repository: Repository, path: str) -> list[bytes]:
-    """The chunks of a file, in their order."""
+    """Return the chunk ids of a file, in order."""
     return [name for _, name, _ in repository.references(content_of(repository, path))]

@@ -1,4 +1,4 @@
-"""What a reader is told of a path, and what a listing has."""
+"""Tests for the changes and listings that a feed reader receives."""
 
 from itertools import pairwise
 from unittest import mock
@@ -19,7 +19,7 @@ FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 
 
 def span_of(*kinds: int) -> FeedRange:
-    """The span of a path that was these kinds, one after the other."""
+    """Return the span of a path that had these kinds in sequence."""
     rows = [Change(seq, b"a", was, now) for seq, (was, now) in enumerate(pairwise(kinds), 1)]
     return group_spans(rows)[0]
 

@@ -1,4 +1,4 @@
-"""The small files that come with the news of them."""
+"""Tests for small files that are sent inline with a diff response."""
 
 import pytest
 from msgspec.structs import replace
@@ -17,7 +17,7 @@ from tests.support.repositories import get, put
 
 
 def send_along(peer: FakePeer, *chunks: bytes) -> None:
-    """Have some frames come with each page."""
+    """Make the peer add the given frames to each diff page."""
     peer.frames = lambda name, told: [*told[:-1], *chunks, told[-1]] if name == "diff" else told
 
 
@@ -27,7 +27,7 @@ def chunks_in(frames: bytes) -> list[Chunk]:
 
 
 def along(repository: Repository, root: str | None, since: int | None = 0) -> list[Chunk]:
-    """What comes along with the news after a place in the feed, to who has a tree of this root."""
+    """Return the inline chunks of a diff after ``since``, for a reader with ``root``."""
     place = None if since is None else Cursor(repository.epoch, since)
     sieve = ReaderFilter(shows_system=True, includes_tombstones=True)
     return chunks_in(diff._frames(repository, place, sieve, diff.DiffOptions(along=root))[0])
@@ -35,7 +35,7 @@ def along(repository: Repository, root: str | None, since: int | None = 0) -> li
 
 @pytest.fixture
 def known(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
-    """A peer that we have followed up to now."""
+    """Return a peer whose changes have all been pulled."""
     put(theirs, "/before", b"before")
     cycle(ours, peer)
     assert "along" not in peer.requests[0].query, "a listing brings nothing along"
@@ -92,7 +92,7 @@ def test_of_small_files_that_are_here_nothing_is_left_to_do(
     assert store_inline(ours, [here], []).is_all
     for other in (large, theirs.store_small(b"not here"), replace(here, hash=bytes(32))):
         assert not store_inline(ours, [here, other], []).is_all
-    # Of many it is looked for all of what they lack at once.
+    # With many files, the missing chunks are looked up later in one batch.
     assert not store_inline(ours, [here] * 1000, []).is_all
 
 

@@ -1,4 +1,4 @@
-"""A peer that lies: nothing bad is stored, the report says why, and the rest goes on."""
+"""Tests that invalid peer data is rejected and reported while valid data still syncs."""
 
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -40,7 +40,7 @@ def liar(theirs: Repository, peer: FakePeer) -> FakePeer:
 
 
 def version(text: bytes = b"bad", **changes: object) -> Version:
-    """A sound version of a file that holds ``text``, but for the changes."""
+    """Return a valid version of a file that contains ``text``, with fields overridden."""
     refs = pack_references([(chunk_id(text), len(text))])
     sound = Version(
         kind=int(Kind.FILE),
@@ -68,7 +68,7 @@ def content(**changes: object) -> Content:
 
 
 def tell(liar: FakePeer, *lies: Item) -> None:
-    """Let the peer tell lies before and after what is true, and have the bytes to them."""
+    """Make the peer send invalid entries around the valid ones, and store their content."""
     liar.repository.store_small(b"bad")
     liar.items = lambda items: [*lies, *items, *lies]
 
@@ -195,7 +195,7 @@ def test_wrong_bytes_under_a_hash_are_not_stored(
 
 
 def refused(ours: Repository, liar: FakePeer, forged: Content) -> str:
-    """Why a file with this content is not taken, while all others are."""
+    """Check that only the file with this content is rejected, and return the reason."""
     tell(liar, item(content=forged))
     report = cycle(ours, liar)
     assert (report.problem_count, files(ours)) == (2, GOOD)
@@ -203,7 +203,7 @@ def refused(ours: Repository, liar: FakePeer, forged: Content) -> str:
 
 
 def piece(liar: FakePeer, body: bytes) -> bytes:
-    """Have the peer hold a piece of a manifest; return its name."""
+    """Store a manifest piece on the peer and return its id."""
     liar.repository.receive([StoredChunk(chunk_id(body), 0, len(body), body)])
     return chunk_id(body)
 
@@ -242,7 +242,7 @@ def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
     name, size = piece(liar, b"x"), 1
     for _ in range(4):
         name, size = piece(liar, pack_references([(name, size)] * 128)), size * 128
-    # 8 GiB of one-byte chunks, under every limit of sizes.
+    # 8 GiB of one-byte chunks, which is within every size limit.
     forged = Content(bytes(32), size * 32, 4, pack_references([(name, size)] * 32))
     assert "more chunks than any file needs" in refused(ours, liar, forged)
     assert ours.lacking([forged]) == ({}, False)

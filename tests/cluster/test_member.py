@@ -1,4 +1,4 @@
-"""The links of a node: added, changed, removed, remembered, woken, and asked all at once."""
+"""Tests for adding, changing, removing, waking and triggering peer connections."""
 
 import asyncio
 
@@ -68,7 +68,7 @@ async def test_a_peer_that_is_away_can_be_added_before_the_start_and_is_learned_
     network.peers[AWAY] = peer
     await member.start()
     await until(lambda: state(member).node_id == 2)
-    # By either number it can be meant; the first is what somebody was once told.
+    # The peer can be removed by either id, including the placeholder id reported earlier.
     assert (await member.remove_peer(stand_in.node_id)).node_id == 2
     await member.stop()
 
@@ -208,7 +208,7 @@ async def test_resumed_link_pulls_immediately_although_a_user_cancelled_its_cycl
         await arrived(ours, "/a")
 
 
-# Links that end
+# Removing peers
 
 
 async def test_removed_peer_is_notified_and_forgotten(
@@ -238,7 +238,7 @@ async def test_link_is_removed_even_if_the_peer_cannot_be_notified(
         peer.status["/sync/leave"] = (404, b'{"error":"what?"}')
         removing = asyncio.create_task(member.remove_peer(2))
         await until(lambda: not member.peers())
-        await member.add_peer(AWAY)  # nobody waits for the one who is being told
+        await member.add_peer(AWAY)  # not blocked by the pending notification
         removal = await removing
         assert not removal.peer_told
         assert removal.reason

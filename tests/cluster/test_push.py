@@ -1,4 +1,4 @@
-"""Pushing to a peer that cannot reach us: the receiver is real, the wire is not."""
+"""Tests for pushing to a peer that cannot connect back, over a fake transport."""
 
 import shutil
 from contextlib import closing
@@ -114,7 +114,7 @@ def test_what_was_pushed_does_not_come_back_nor_go_again(
     assert cycle(ours, peer).told == 0
     put(theirs, "/theirs", b"again")
     assert cycle(ours, peer).changed == 1
-    # What came from there is not offered there.
+    # Changes received from the peer are not offered back.
     assert pushed(ours, peer).told == 0
     assert (ours.head.seq, theirs.head.seq) == (seqs[0] + 1, seqs[1] + 1)
     assert ours.head.root == theirs.head.root
@@ -314,7 +314,7 @@ def test_a_receiver_that_changes_its_mind_all_the_time_ends_the_push(
     assert peer.count("/sync/offer") < 15
 
 
-# A link whose target has chunks, as `perform` makes it, is no link to a peer.
+# A symlink from `perform` has chunks for its target, so a peer would reject it.
 sound = operations.filter(lambda operation: operation[0] != "link")
 turns = st.sampled_from(["push", "pull", "forget"])
 histories = st.lists(st.tuples(st.booleans(), sound) | turns, min_size=5, max_size=30)

@@ -1,7 +1,7 @@
-"""Data folders that are put back, copied or half lost, and clocks that lie: nothing is lost twice.
+"""Tests for restored, copied or partly lost data folders, and for wrong clocks.
 
-What a node had acknowledged and told nobody is gone with its folder; all else is there in the end,
-on all nodes alike, no dot names two things, and what was deleted stays away.
+Writes that a node acknowledged but never replicated are lost with its folder. All other writes end
+up on every node, no dot identifies two versions, and deleted files stay deleted.
 """
 
 import random
@@ -27,20 +27,20 @@ YEAR_MS = 365 * 24 * HOUR_MS
 
 
 async def exchange(*some: Host) -> None:
-    """Let all meet until all know all."""
+    """Sync all pairs of nodes until they converge."""
     for asker, server in [*permutations(some, 2)] * 2:
         await pull(asker, server)
 
 
 def versions(host: Host) -> dict[Dot, Version]:
-    """All versions that a node holds, by their names."""
+    """Return all versions on a node, by dot."""
     with host.repository.view() as view:
         entries = [decode_entry(data) for _, data in (*view.walk(), *view.tombstones())]
     return {version.dot: version for entry in entries for version in entry.versions}
 
 
 def assert_equal(*some: Host) -> None:
-    """All have the same files, and call the same versions by the same names."""
+    """Assert that all nodes have the same files and the same version for each dot."""
     assert len({host.repository.head.root for host in some}) == 1
     named: dict[Dot, Version] = {}
     for host in some:
@@ -77,7 +77,7 @@ async def test_restored_node_loses_only_its_unreplicated_writes(tmp_path: Path, 
         await exchange(b, c)
         put(a.repository, "/untold", b"untold")
         await a.put_back()
-        # It goes on at once, under numbers that it may have given out before.
+        # The node writes immediately, with counters that it may have used before.
         for number in range(3):
             put(a.repository, f"/again{number}", b"again")
         await exchange(a, b, c)
@@ -107,7 +107,7 @@ async def test_two_nodes_of_one_folder_mint_no_dot_twice_and_lose_nothing(tmp_pa
 
 @asynccontextmanager
 async def after_losing(base: Path, pattern: str) -> AsyncIterator[tuple[Host, Host]]:
-    """Two nodes that had one file; the first has lost a part of its folder."""
+    """Yield two nodes that shared a file, after the first lost part of its data folder."""
     async with Host(base / "a", 1) as a, Host(base / "b", 2) as b:
         put(a.repository, "/x", b"x" * 100_000)
         await exchange(a, b)
@@ -145,7 +145,7 @@ async def test_a_node_whose_packs_are_lost_never_serves_a_wrong_byte(tmp_path: P
 
 
 class Frozen(FakeClock):
-    """A clock that stands."""
+    """A clock that never advances."""
 
     def now_ms(self) -> int:
         return self.now
@@ -172,7 +172,7 @@ async def test_whatever_the_clock_says_later_edits_replace_and_deletions_stay(
     ):
 
         async def meet() -> None:
-            a.wall.now = b.wall.now = max(a.wall.now, b.wall.now)  # or they never would
+            a.wall.now = b.wall.now = max(a.wall.now, b.wall.now)  # otherwise they would not sync
             await pull(a, b)
             await pull(b, a)
 

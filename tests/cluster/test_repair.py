@@ -1,4 +1,4 @@
-"""Trees that differ for whatever reason become equal, in few exchanges; no lie is stored."""
+"""Tests that repair makes trees equal in few round trips and rejects invalid data."""
 
 from collections.abc import Callable
 from contextlib import closing
@@ -35,7 +35,7 @@ def repair(ours: Repository, peer: FakePeer, **link: object) -> RepairReport:
 
 
 def lose(repository: Repository, *paths: str) -> None:
-    """Forget entries behind the node's back: no deletion, no row in the feed."""
+    """Remove entries silently, without a tombstone or a feed row."""
     head = repository.head
     edited = edit(head.root, repository.trees.read, {to_key(parse(path)): None for path in paths})
     after = replace(head, root=edited.root)
@@ -89,7 +89,7 @@ def test_edits_on_both_sides_conflict_although_the_peer_cannot_be_notified(
 def test_few_differences_among_many_cost_few_exchanges_and_bytes_on_either_side(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.commit.draft._MAX_READ", 1000)  # as if they were more
+    monkeypatch.setattr("aeorsync.storage.commit.draft._MAX_READ", 1000)  # simulate a larger tree
     names = [f"/folder{i % 40}/file{i:05d}" for i in range(3000)]
     put_many(theirs, names)
     pull(ours, theirs)
@@ -172,16 +172,16 @@ def test_nodes_with_nearly_the_same_files_compare_and_others_list_them(
     put_many(theirs, [f"/theirs/{number}" for number in range(lacking)])
     assert run(run_first_cycle(context(ours, peer))).files == lacking
     assert ours.head.root == theirs.head.root
-    # Who has compared asks for the first page with the root of the peer's own tree.
+    # After a tree comparison, the first page request carries the peer's own root hash.
     asked = peer.said("/sync/diff")[0]
     assert (asked["current_root_hash"] == theirs.head.root.hex()) is is_compared
 
 
-# Lies
+# Invalid responses
 
 
 def claim(*nodes: Node) -> Callable[[FakePeer], None]:
-    """Let the peer claim the first of these for its root, and have them all."""
+    """Store the tree nodes on the peer and make it report the first one as its root."""
 
     def prepare(peer: FakePeer) -> None:
         bodies = {node_id(encode_node(node)): encode_node(node) for node in nodes}
@@ -237,7 +237,7 @@ def test_invalid_entry_in_a_valid_tree_is_a_problem_and_the_rest_is_applied(
     assert "/bad" in report.pulled.complaint
 
 
-# Our own tree
+# The local tree
 
 
 def test_a_node_missing_from_our_own_tree_is_fetched(

@@ -1,4 +1,4 @@
-"""The tree of a snapshot made elsewhere comes here whole, checked, piece by piece."""
+"""Tests for fetching and verifying the tree of a snapshot made on another node."""
 
 import asyncio
 import json
@@ -46,7 +46,7 @@ def name_snapshot(repository: Repository, name: str, root: bytes) -> None:
 
 @pytest.fixture
 def root(ours: Repository, theirs: Repository, peer: FakePeer) -> bytes:
-    """The peer has moved on since a snapshot, whose record is here and whose tree is not."""
+    """Return the root of an older snapshot whose record is local but whose tree is not."""
     put_each(theirs, THEN)
     put_large(theirs, "/large", noise(300_000))
     theirs.store.keep_until(1 << 40)
@@ -61,7 +61,7 @@ def root(ours: Repository, theirs: Repository, peer: FakePeer) -> bytes:
 
 
 def is_whole(repository: Repository, root: bytes) -> bool:
-    """Whether the tree of the snapshot has all that it had."""
+    """Return whether the snapshot's tree and files are complete."""
     found, waiting = {}, [root]
     while waiting:
         node = repository.trees.read(waiting.pop())
@@ -80,7 +80,7 @@ def completes(ours: Repository, *peers: FakePeer) -> bool:
 
 
 def cut_off(peer: FakePeer, answers: int) -> FakePeer:
-    """The same peer, which answers only so many questions for tree nodes."""
+    """Return a copy of the peer that serves a limited number of tree node requests."""
     left = count(answers, -1)
     return FakePeer(
         peer.repository,
@@ -125,7 +125,7 @@ def test_what_has_not_come_yet_is_no_damage_and_what_was_here_and_is_not_is(
     ours.store.sweep([root], (), 0)
     found = verify(ours)
     assert ({finding.kind for finding in found.findings}, found.awaited) == ({"snapshot"}, [])
-    # It is fetched again; what it was is not forgotten meanwhile.
+    # The tree is fetched again, and the damage is reported until then.
     ours.doubt_tree(root)
     assert verify(ours).findings == found.findings
     assert completes(ours, peer)
@@ -151,7 +151,7 @@ async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
     *,
     is_linked: bool,
 ) -> None:
-    # Who could ask nobody does not sit out the pause that follows a failure.
+    # If there was no peer to ask, the retry delay does not apply.
     monkeypatch.setattr(snapshot_trees, "RETRY_S", 0.005 if is_linked else 600)
     remotes, peer.down = [peer.remote()] if is_linked else [], True
     async with beside(SnapshotTrees(ours, ContentFetcher(ours, lambda: remotes)).run()):

@@ -1,4 +1,4 @@
-"""What is not here comes from whoever has it, and from nobody's lie: to stay, or to be read."""
+"""Tests for fetching missing chunks from peers, to repair them or to serve a read."""
 
 import asyncio
 import time
@@ -40,7 +40,7 @@ def source(ours: Repository, *peers: FakePeer) -> ContentFetcher:
     return ContentFetcher(ours, lambda: remotes)
 
 
-# Damaged or lost here
+# Chunks that are damaged or lost locally
 
 
 async def test_the_first_peer_that_holds_a_chunk_and_does_not_lie_gives_it(
@@ -119,16 +119,16 @@ async def test_what_nobody_has_is_asked_for_less_and_less_often_and_then_forgott
     with closing(damaged(memory_repository(node=1, wall=clock))) as ours:
         async with beside(source(ours, peer).run()):
             await until(lambda: peer.count("/sync/chunks") >= 5)
-        assert time.monotonic() - began > 0.14  # 10, 20, 40 and 80 ms, at the least
+        assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
         clock.now += 8 * 24 * 3_600_000
         assert (ours.damage.lost(10), LOST.all(ours)) == ([], {})
 
 
-# Kept by other nodes
+# Chunks stored on other nodes
 
 
 class Lender:
-    """A node that has some chunks, and is lost after it has sent them."""
+    """A node that holds some chunks and disconnects after sending them."""
 
     address = "http://peer"
 
@@ -151,7 +151,7 @@ class Lender:
 
 @asynccontextmanager
 async def borrowing(ours: Repository, lenders: list[Lender]) -> AsyncIterator[ContentFetcher]:
-    """For a node on which not all files belong."""
+    """Yield a fetcher for a node that stores only some of the files."""
     ours.placement = Keeps()
     borrower = ContentFetcher(ours, lambda: lenders)
     yield borrower

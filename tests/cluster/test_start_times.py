@@ -1,4 +1,4 @@
-"""Over a link with a start time, old files come when written again, and nothing is lost."""
+"""Tests for peer connections with a start time, which skip older files."""
 
 from random import Random
 
@@ -27,7 +27,7 @@ def test_old_files_come_once_they_are_written_again(
     put(theirs, "/old", b"2")
     cycle(ours, peer, start_time=start)
     assert files(ours) == {"/new": b"1", "/old": b"2"}
-    # Without the start time, what was skipped comes as well.
+    # Without the start time, the skipped files are pulled too.
     cycle(ours, peer)
     assert files(ours) == files(theirs)
 
@@ -44,7 +44,7 @@ def test_what_is_here_already_is_kept_equal_whatever_its_age(
     remove(theirs, "/gone")
     cycle(ours, peer, start_time=10**13)
     assert files(ours) == files(theirs) == {"/edited": b"2"}
-    # The deletion is known here, so nobody can bring the file back.
+    # The tombstone is stored locally, so the file cannot be resurrected.
     with theirs.view() as there, ours.view() as here:
         assert list(here.tombstones()) == list(there.tombstones())
 

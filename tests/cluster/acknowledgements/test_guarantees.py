@@ -1,4 +1,4 @@
-"""A writer is answered when enough nodes have said that they hold what it wrote."""
+"""Tests that a write is confirmed only after enough nodes have acknowledged it."""
 
 import asyncio
 from collections.abc import Collection
@@ -29,14 +29,14 @@ SOON = 0.02
 
 
 class Cluster:
-    """Node 1, and what the others tell it."""
+    """Node 1 and the acknowledgements that it receives."""
 
     def __init__(self, repository: Repository) -> None:
         self.repository = repository
         self._stack = ExitStack()
 
     async def begin(self, size: int, *met: int) -> None:
-        """There are so many members; these are connected, and in step."""
+        """Create ``size`` members, of which those in ``met`` are connected and in sync."""
         self.members = range(1, size + 1)
         Members(self.repository).write(self.members)
         self.guarantees = guarantees_alone(self.repository, FakeClock())
@@ -55,27 +55,27 @@ class Cluster:
         votes: bool = True,
         epoch: int | None = None,
     ) -> None:
-        """A node has taken everything up to a change, or up to the last one."""
+        """Receive a node's acknowledgement up to ``seq``, by default the latest change."""
         seq = self.repository.head.seq if seq is None else seq
         cursor = format_cursor(Cursor(epoch or self.repository.epoch, seq))
         standing = Standing(votes, sorted({*self.members, *members}))
         await self.guarantees.acknowledged(node, Taken(cursor, paths, None, standing), run_id)
 
     async def write(self, level: Level = "quorum", path: str = "/a") -> int:
-        """Write a file as a client that asks for a level; return the number of the change."""
+        """Write a file at the given consistency level and return the change's seq."""
         self.writer = await self.guarantees.writers.begin(level, parse(path))
         put(self.repository, path, b"1", by=Intent(witness=self.writer))
         return self.writer.seq
 
     async def holders(self) -> frozenset[int]:
-        """Who has the last write when its client is answered."""
+        """Wait for the last write to be confirmed and return the nodes that hold it."""
         try:
             return await self.guarantees.writers.wait(self.writer, SOON)
         finally:
             self.guarantees.writers.end(self.writer)
 
     async def missing(self, words: str | None = None) -> list[int]:
-        """Who lacks the last write when the patience of its client ends."""
+        """Return the nodes that lack the last write when the wait times out."""
         with pytest.raises(UnconfirmedError, match=words) as caught:
             await self.holders()
         details = caught.value.details
@@ -84,7 +84,7 @@ class Cluster:
         return details["missing_nodes"]
 
     async def joining(self, *linked: int) -> OwnVote:
-        """The vote of node 1, which has just joined and is linked to these."""
+        """Return the vote of node 1, newly joined and connected to the given nodes."""
         positions, roster = self.guarantees.positions, Roster(self.repository)
         vote = OwnVote(self.repository, roster, positions, lambda: {*linked}, lambda: None)
         await vote.begin_joining()
@@ -115,12 +115,12 @@ async def test_too_few_reachable_nodes_refuse_a_write_before_it_is_made(
     ours: Repository, cluster: Cluster
 ) -> None:
     await cluster.begin(5, 2)
-    await cluster.tell(3)  # it is not connected any more
+    await cluster.tell(3)  # no longer connected
     before = ours.head
     with pytest.raises(QuorumError, match="3 of 5 nodes"):
         await cluster.write()
     assert (ours.head, cluster.guarantees.writers.is_awaited) == (before, False)
-    # So do nodes that go while a long upload comes, in the last moment.
+    # The write is also rejected if nodes disconnect during a long upload.
     with cluster.guarantees.positions.listening(3):
         await cluster.tell(3)
         writer = await cluster.guarantees.writers.begin("quorum", parse("/a"))
@@ -146,7 +146,7 @@ async def test_a_cursor_of_a_feed_that_this_database_never_had_proves_nothing(
 async def test_restarted_peer_must_acknowledge_again(cluster: Cluster) -> None:
     await cluster.begin(3, 2)
     await cluster.tell(2, seq := await cluster.write())
-    await cluster.tell(2, seq - 1, run_id=2)  # an older copy of itself
+    await cluster.tell(2, seq - 1, run_id=2)  # restored from an older copy
     assert await cluster.missing() == [2, 3]
 
 
@@ -251,7 +251,7 @@ async def test_what_a_peer_took_under_a_narrow_filter_of_ours_does_not_count_und
     assert positions.holders(seq, positions.age, NO_GAPS) == frozenset()
 
 
-# What this node says
+# This node's votes and acknowledgements
 
 
 async def test_this_node_votes_when_it_has_everything_from_a_majority_of_the_others(
@@ -260,7 +260,7 @@ async def test_this_node_votes_when_it_has_everything_from_a_majority_of_the_oth
     await cluster.begin(4, 2, 3)
     vote = await cluster.joining(2, 3, 4)
     await vote.record_complete_pull(2)
-    await vote.record_complete_pull(4)  # it has not said that it votes itself
+    await vote.record_complete_pull(4)  # node 4 has not reported that it votes
     assert not await vote.is_voting()
     await vote.record_complete_pull(3)
     assert await vote.is_voting()
@@ -277,7 +277,7 @@ async def test_nodes_whose_only_voter_was_removed_vote_once_they_have_all_of_eac
     await vote.reconsider()
     assert not await vote.is_voting()
     await vote.record_complete_pull(2)
-    assert await vote.is_voting() is (size == 2)  # node 3 may vote, though none leads there
+    assert await vote.is_voting() is (size == 2)  # node 3 may be an unreachable voter
 
 
 async def test_what_was_taken_in_part_is_not_acknowledged(cluster: Cluster) -> None:
@@ -317,7 +317,7 @@ async def test_replication_lag_of_a_peer_is_reported(
     await cluster.tell(2)
     await cluster.holders()
     assert progress(2).queue_size == 0
-    # What it takes from another node itself, it need not take from this one.
+    # Changes that the peer pulls directly from another node are not counted as queued.
     put(third.repository, "/third", b"1")
     pull(ours, third.repository)
     assert progress(2).queue_size > 0

@@ -1,4 +1,4 @@
-"""When a link pulls, what it does about what failed, and how long it waits before."""
+"""Tests for when a peer connection pulls, retries and backs off."""
 
 import asyncio
 import time
@@ -30,13 +30,13 @@ BAD = (b"bad", b"\xc1")
 
 
 async def cycles(link: Link, count: int) -> None:
-    """Wait for so many more cycles that go well."""
+    """Wait for more than ``count`` further successful cycles."""
     before = status(link).total_syncs
     await until(lambda: status(link).total_syncs > before + count)
 
 
 def listings(peer: FakePeer) -> int:
-    """How often everything was asked for."""
+    """Return how many full listings were requested."""
     return sum(body.get("cursor") is None for body in peer.said("/sync/diff"))
 
 
@@ -60,7 +60,7 @@ async def test_a_link_pulls_at_once_and_remembers_whom_it_met_and_when(
         assert link.peer_state().last_sync_at is not None
 
 
-# When it pulls
+# Pull triggers
 
 
 async def test_each_root_is_pulled_and_one_that_comes_during_a_cycle_is_not_lost(
@@ -126,7 +126,7 @@ async def test_waiting_caller_gets_the_cycle_result_and_it_is_recorded(
     async with linked(ours, peer) as link:
         assert (await link.wait_for_pull()).changed == 1
         put(peer.repository, "/b", b"two")
-        # Two who wait are served by one cycle, which began after both asked.
+        # Two waiting callers share one cycle, which starts after both requests.
         reports = await asyncio.gather(link.wait_for_pull(), link.wait_for_pull())
         assert [report.changed for report in reports] == [1, 1]
         peer.status["/sync/diff"] = SORRY
@@ -152,7 +152,7 @@ async def test_waiting_caller_fails_when_the_peer_is_unreachable_or_the_link_sto
         await waiting
 
 
-# Its terms
+# Settings
 
 
 async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
@@ -202,7 +202,7 @@ async def test_a_limit_slows_chunks_down_and_probes_not_at_all(
         assert list(files(ours)) == ["/a"]
 
 
-# What a cycle leaves out
+# Partial cycles
 
 
 async def test_a_record_that_was_not_taken_is_asked_for_again_though_files_wait_for_a_request(
@@ -232,12 +232,12 @@ async def test_partial_cycle_is_reported_and_does_not_block_later_changes(
         await arrived(ours, "/b")
         assert [body["cursor"] for body in peer.said("/sync/diff")] == ["feed:1:0"]
         assert (link.is_active, link.peer_state().last_sync_at) == (True, None)
-        # Whoever asks for a cycle gets one from the recorded cursor.
+        # An explicitly requested cycle starts from the saved cursor.
         peer.items = lambda items: items
         report = await link.wait_for_pull()
         assert (report.told, report.problem_count, status(link).last_error) == (2, 0, None)
         assert link.peer_state().last_sync_at is not None
-        # Our own writes are asked for, too, until one whole cycle has taken everything.
+        # This node's own writes are requested too, until one cycle completes without problems.
         assert {body.get("node_id") for body in peer.said("/sync/diff")} == {None}
         await link.wait_for_pull()
         assert peer.said("/sync/diff")[-1]["node_id"] == 1
@@ -298,7 +298,7 @@ async def test_node_restored_from_a_backup_recovers_its_later_writes(
         await arrived(ours, "/written-since")
 
 
-# Pauses
+# Backoff
 
 
 async def test_offline_peer_is_retried_and_the_reason_is_reported(
@@ -315,7 +315,7 @@ async def test_offline_peer_is_retried_and_the_reason_is_reported(
 
 
 class Calling(FakePeer):
-    """A peer whose owner hears when it is woken."""
+    """A peer that runs a callback when it is woken."""
 
     def _routes(self) -> dict[str, Callable[[bytes], httpx.Response]]:
         def wake(_: bytes) -> httpx.Response:
@@ -337,7 +337,7 @@ async def test_two_nodes_that_both_fail_do_not_talk_each_other_out_of_waiting(
         sides[0].woken, sides[1].woken = here.wake, there.wake
         await asyncio.sleep(0.5)
         await until(lambda: all(side.count("/sync/diff") >= 3 for side in sides))
-    # Pauses of 50, 100, 200, 400 ms; a greeting of each cuts one of the other's.
+    # Delays are 50, 100, 200 and 400 ms. Each node's wake request shortens one of the other's.
     assert [side.count("/sync/wake") for side in sides] == [1, 1]
     assert all(side.count("/sync/diff") <= 6 + time.monotonic() - began for side in sides)
 
@@ -392,7 +392,7 @@ async def test_after_a_failure_the_peer_is_greeted_once_a_cycle_went_well(
         assert status(link).consecutive_failures == 0
 
 
-# Doubt about the cursor
+# Cursor mismatches
 
 
 @pytest.mark.parametrize("shows_tree", [True, False], ids=["in the trees", "in a listing"])

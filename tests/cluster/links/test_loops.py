@@ -1,4 +1,4 @@
-"""When a link pushes, when it compares the trees, and when it does neither."""
+"""Tests for the push loop and the repair loop of a peer connection."""
 
 import asyncio
 import time
@@ -31,7 +31,7 @@ FULL = (503, b'{"error": "the disk is full"}')
 
 @pytest.fixture
 def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
-    """One that cannot pull from us."""
+    """Return a peer that cannot pull from this node."""
     monkeypatch.setattr(loops, "GRACE_S", 0.02)
     monkeypatch.setattr(loops, "DEBOUNCE_S", 0.001)
     monkeypatch.setattr(loops, "BACK_OFF_S", 0.02)
@@ -40,7 +40,7 @@ def peer(theirs: Repository, monkeypatch: pytest.MonkeyPatch) -> FakePeer:
 
 @asynccontextmanager
 async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterator[Link]:
-    """An active link that hears of our commits."""
+    """Run an active peer connection that is notified of local commits."""
     with closing(Bus[Committed]()) as commits:
         ours.listen(commits.publish_threadsafe)
         async with linked(ours, peer, commits=commits, **terms) as link:
@@ -49,7 +49,7 @@ async def pushing(ours: Repository, peer: FakePeer, **terms: Any) -> AsyncIterat
 
 
 async def pulled(ours: Repository, peer: FakePeer, path: str) -> None:
-    """Have the peer write a file, and wait until it is here."""
+    """Write a file on the peer and wait until it is pulled."""
     await until(lambda: peer.listeners)
     put(peer.repository, path, b"theirs")
     peer.tell()
@@ -80,7 +80,7 @@ async def test_a_peer_that_pulls_by_itself_is_asked_now_and_then_and_sent_nothin
         assert peer.count("/sync/offer") <= 3 + (time.monotonic() - began) / 0.05
         assert (link.peer_state().last_push_at, peer.asked("/sync/offer/chunks")) == (None, [])
         assert files(theirs) == {}
-        # It lost its way to us: from the next question on we bring it everything.
+        # The peer can no longer pull, so the next offer pushes everything.
         peer.stance = PushPolicy()
         await arrived(theirs, "/f19")
         assert len(files(theirs)) == 20
@@ -98,7 +98,7 @@ async def test_a_peer_that_has_just_pulled_is_not_asked_whether_it_does(
             times.append(time.monotonic())
         stood_still = any(end - begin > 0.25 for begin, end in pairwise(times))  # a busy machine
         assert stood_still or peer.asked("/sync/offer") == []
-        # It pulls no more: after an interval it is asked, and gets everything.
+        # The peer stops pulling. After one interval it is offered everything.
         await arrived(theirs, "/f19")
 
 
@@ -278,7 +278,7 @@ async def test_repairs_that_settle_nothing_come_ever_less_often(
                 repairs.report_mismatch()
                 repairs.request_by_peer()
             await asyncio.sleep(0.002)
-    assert time.monotonic() - began > 0.14  # 10, 20, 40 and 80 ms, at the least
+    assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
 
 
 async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(

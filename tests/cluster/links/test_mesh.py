@@ -1,4 +1,4 @@
-"""Nodes of a mesh link to each other by themselves, where nobody has said otherwise."""
+"""Tests that mesh nodes connect automatically unless configured otherwise."""
 
 from contextlib import closing
 
@@ -34,14 +34,14 @@ def _node_2_is_linked_to_node_3(ours: Repository, monkeypatch: pytest.MonkeyPatc
 
 
 def say(repository: Repository, node: int, **facts: object) -> None:
-    """Write what another node says about itself, as if it had been replicated."""
+    """Write another node's facts as if they had been replicated."""
     told = replace(NodeFacts(str(node), topology=Topology.MESH), **facts)
     state = FileState(repository.store_small(msgspec.json.encode(told)), "application/json")
     repository.commit(lambda draft: put_file(draft, join(NODES, f"{node}.json"), state)).result(9)
 
 
 async def looked(repository: Repository, network: Network) -> None:
-    """Wait until the mesh has looked for all that it wants: a node that is not there, twice."""
+    """Wait for a full discovery round, detected by two dials to an absent node."""
     Members(repository).write([4])
     say(repository, 2, linked=(3, 4))
     say(repository, 4, addresses=("http://d:1",))
@@ -50,7 +50,7 @@ async def looked(repository: Repository, network: Network) -> None:
 
 
 async def has_links(member: Member, meshed: dict[int, bool]) -> None:
-    """Wait until just these links are active; for each, whether the mesh made it."""
+    """Wait until exactly these peers are active, each meshed or not as given."""
     await until(
         lambda: meshed == {p.node_id: p.meshed for p in member.peers() if p.state == "active"}
     )
@@ -99,7 +99,7 @@ async def test_link_removed_by_a_user_is_not_recreated_until_a_user_adds_it(
         await has_links(member, {2: False, 3: True})
         await member.remove_peer(3)
         third.requests.clear()
-        member.wake(3)  # it still has its own link
+        member.wake(3)  # node 3 still has its side of the connection
         await looked(ours, network)
     async with network.member(facts=ME) as member:
         await has_links(member, {2: False})
@@ -107,7 +107,7 @@ async def test_link_removed_by_a_user_is_not_recreated_until_a_user_adds_it(
         assert third.requests == []
         await member.add_peer(C)
         await has_links(member, {2: False, 3: False})
-        # Who says itself that it has no link, and then greets, has one again.
+        # A peer that removed the connection itself is reconnected when it sends a wake request.
         await member.forget_peer(3)
         member.wake(3)
         await has_links(member, {2: False, 3: True})
@@ -161,7 +161,7 @@ async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
 async def test_who_is_to_have_no_link_gets_none_by_taking_the_address_of_a_peer(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network, between: str
 ) -> None:
-    if between == "a filter to an old node":  # which says nothing about itself
+    if between == "a filter to an old node":  # an old node publishes no facts
         say(ours, 2, limited=(3,))
     else:
         say(ours, 3, topology=Topology.EXPLICIT, limited=(2,) if between == "a filter" else ())

@@ -1,4 +1,4 @@
-"""Who answers counts, not where: links follow their nodes, whatever becomes of addresses."""
+"""Tests that peer connections follow node ids when addresses change."""
 
 import msgspec
 import pytest
@@ -42,7 +42,7 @@ async def test_a_node_that_is_named_by_another_address_is_linked_there_with_all_
         peer.requests.clear()
         await until(lambda: peer.asked("/sync/diff"))
         assert peer.said("/sync/diff")[0]["cursor"]
-        await member.add_peer(B)  # it is the same one by its older name, too
+        await member.add_peer(B)  # the old address still identifies the same peer
         assert is_at(member, 2, NEW)
 
 
@@ -88,7 +88,7 @@ async def test_a_member_at_the_address_of_another_gets_a_link_of_its_own(
         await until(lambda: files(ours))
         assert to(member, 3).sync_paths is None
         await until(lambda: "node 3 answers at http://b:1 now" in str(to(member, 2).reason))
-        # Where it is now it says itself, as soon as it calls.
+        # The moved node reports its new address in its wake request.
         network.peers[NEW] = peer
         member.wake(2, address=NEW)
         await until(lambda: is_at(member, 2, NEW) and is_at(member, 3, B))
@@ -129,7 +129,7 @@ async def test_nobody_is_followed_from_https_to_http(peer: FakePeer, network: Ne
         member.wake(2, address=NEW)
         await until(lambda: state(member).sync_status.total_failures > 2)
         assert (await member.add_peer(NEW)).address == "https://b"
-        # Whoever wants that says so, and the node is followed from where it was.
+        # An explicit address change is allowed, and the cursor is kept.
         peer.requests.clear()
         await member.change_peer(2, PeerPatch(address=NEW))
         await until(lambda: is_at(member, 2, NEW) and peer.asked("/sync/diff"))
@@ -165,7 +165,7 @@ async def test_an_address_where_this_node_or_another_peer_answers_is_refused_for
         with pytest.raises(ConflictError, match="node 3 answers at http://c:1 now"):
             await member.change_peer(2, PeerPatch(address=C))
         assert [one.address for one in member.peers()] == [B, C]
-        # It had that address, and has it no more.
+        # Node 3 no longer has that address.
         network.peers = {C: peer, NEW: third}
         assert (await member.change_peer(2, PeerPatch(address=C))).address == C
         await until(lambda: is_at(member, 2, C))

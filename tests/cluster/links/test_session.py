@@ -1,4 +1,4 @@
-"""One connection: who answers, when data may flow, and what is heard and told over it."""
+"""Tests for one peer session: identity checks, clock checks, events and reports."""
 
 import asyncio
 import time
@@ -87,7 +87,7 @@ async def test_a_link_stays_up_while_its_event_stream_is_replaced(
     monkeypatch.setattr(session, "EVENTS_S", 0.05)
     async with linked(ours, peer) as link:
         await until(lambda: peer.count("/sync/events") > 3)
-        put(peer.repository, "/a", b"one")  # told by no event
+        put(peer.repository, "/a", b"one")  # no event announces this write
         await until(lambda: files(ours) == {"/a": b"one"})
         assert peer.count("/sync/clock") == BURST
         assert status(link).total_failures == 0
@@ -232,7 +232,7 @@ async def test_a_clock_that_goes_as_expected_is_compared_less_often(
     peer.stance = PushPolicy()
     async with linked(ours, peer) as link:
         await settled(link, peer)
-        # A peer that cannot call this node knows by the probes that it is there.
+        # A peer that cannot connect to this node relies on the probes as heartbeats.
         assert await probes(4) == 4
         link.pusher.note_pull()
         assert await probes(8) == 2
@@ -244,7 +244,7 @@ async def test_a_clock_that_goes_as_expected_is_compared_less_often(
         assert await probes(1) == 1
 
 
-# What the peer is told of cycles
+# Cycle reports sent to the peer
 
 
 async def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_make_none(
@@ -278,12 +278,12 @@ async def test_peer_without_cycle_reports_is_sent_only_one(
         assert (peer.count("/sync/cycles"), status(link).total_failures) == (1, 0)
 
 
-# What node 3 has from node 2 is pulled only if node 2 does not bring it
+# Node 2's changes are pulled from node 3 only if node 2 does not deliver them
 
 
 @asynccontextmanager
 async def meshed(network: Network, patience_s: float) -> AsyncIterator[Member]:
-    """Our node, in step with both; it gives node 2 so much time."""
+    """Run the local node in sync with both peers, waiting ``patience_s`` for node 2."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(session, "RELAY_POLL_S", 0.01)
         patch.setattr(session, "RELAY_S", patience_s)
@@ -307,7 +307,7 @@ async def test_what_the_writer_brings_is_not_pulled_from_others(
     async with meshed(network, 0.2):
         third.tell(data=same_as(ours))
         await asyncio.sleep(0.3)
-        # Nor if the others have it first.
+        # The same holds if other nodes receive the change first.
         third.tell(data=UNKNOWN)
         put(ours, "/b", b"2")
         await asyncio.sleep(0.002)
@@ -335,7 +335,7 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
     async with meshed(network, 1000):
         third.tell(data=replace(UNKNOWN, via=(2, 7)))
         await until(lambda: third.count("/sync/diff"))
-        # So it is when the writer is lost before it has told this node.
+        # The same holds if the writer disconnects before notifying this node.
         third.tell(data=UNKNOWN)
         await asyncio.sleep(0.05)
         assert third.count("/sync/diff") == 1

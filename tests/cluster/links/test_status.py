@@ -1,4 +1,4 @@
-"""Since when a node is behind, and what it takes for a sign of life."""
+"""Tests for lag tracking and failure detection on a peer connection."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -23,7 +23,7 @@ RECORD = LinkRecord(id=1, address="http://127.0.0.1:1")
 
 
 def active() -> LinkStatus:
-    """Of a link over which the peer had pushed before it became active."""
+    """Return the status of a connection whose peer pushed before it became active."""
     status = LinkStatus(FakeClock(), is_paused=False)
     status.note_offer()
     status.step(RECORD, LinkEvent.CONNECTED)
@@ -79,20 +79,20 @@ async def test_a_link_knows_since_when_it_is_behind(ours: Repository, peer: Fake
         assert link.peer_state().behind_since is not None
         await settled(link, peer)
         assert link.peer_state().behind_since is None
-        # Behind from the news on, not only from the end of the cycle it causes.
+        # Lag starts at the notification, not at the end of the resulting cycle.
         peer.hang.add("/sync/diff")
         peer.tell()
         await until(lambda: link.peer_state().behind_since)
         since = link.peer_state().behind_since
         assert status(link).last_error is None
-        # News that cannot be had: behind since it came, however often it is tried.
+        # If the pull fails, the lag still starts at the notification, regardless of retries.
         peer.hang, peer.status = set(), {"/sync/diff": SORRY}
         await peer.hang_up()
         await until(lambda: status(link).total_failures > 3)
         assert link.peer_state().behind_since == since
         peer.status.clear()
         await until(lambda: link.peer_state().behind_since is None)
-        # Nobody would tell of news now.
+        # While disconnected, the node would miss notifications.
         peer.down = True
         await peer.hang_up()
         await until(lambda: not link.is_active)
@@ -101,7 +101,7 @@ async def test_a_link_knows_since_when_it_is_behind(ours: Repository, peer: Fake
 
 @dataclass
 class Watched:
-    """A link of which only the presence is looked at, and what was told of that."""
+    """A fake peer connection that records changes of the peer's presence."""
 
     is_active: bool = True
     told: list[Presence] = field(default_factory=list)
@@ -115,7 +115,7 @@ class Watched:
         self.task = asyncio.create_task(watch.run())
 
     async def hear(self, seconds: int) -> None:
-        """Hear the peer every second."""
+        """Receive one heartbeat per second."""
         for _ in range(seconds):
             await asyncio.sleep(1)
             self.presence.record_heartbeat(1)

@@ -1,4 +1,4 @@
-"""A cluster in one process, and what happens to it while deletions grow old."""
+"""An in-process cluster and the steps used to test tombstone expiry."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -17,7 +17,7 @@ AGE_MS = RETENTION_S * 1000 + 1000
 
 @contextmanager
 def opened(size: int) -> Iterator[Cluster]:
-    """Its nodes work without threads, which takes half the time."""
+    """Open a cluster whose nodes use no threads, which halves the run time."""
     with threads.use_worker_pool(InlineCrew()), closing(Cluster(size)) as made:
         yield made
 
@@ -29,12 +29,12 @@ def cluster() -> Iterator[Cluster]:
 
 
 def nodes(cluster: Cluster, count: int) -> list[Sim]:
-    """Give it so many nodes, which have not met yet."""
+    """Add ``count`` nodes that have not synced yet."""
     return [cluster.add() for _ in range(count)]
 
 
 async def rounds(cluster: Cluster, count: int, *some: Sim) -> None:
-    """Some nodes, or all that stay, pull from each other and tend their graves."""
+    """Sync the given nodes (default: all remaining) and run tombstone maintenance."""
     for _ in range(count):
         for asker, server in permutations(some or cluster.staying(), 2):
             await cluster.cycle(asker, server)
@@ -47,7 +47,7 @@ def graves(node: Sim) -> set[str]:
 
 
 async def perform(cluster: Cluster, step: tuple[Any, ...]) -> None:  # one table
-    """Do one thing; what has no place now does nothing."""
+    """Perform one step. A step that does not apply is ignored."""
     name, *arguments = step
 
     def node(at: int) -> Sim:
@@ -65,7 +65,7 @@ async def perform(cluster: Cluster, step: tuple[Any, ...]) -> None:  # one table
         case "wait", ms:
             cluster.clock.now += ms
         case ("grow old",):
-            # What happens in a week of ordinary work.
+            # Simulate a week of normal operation.
             cluster.clock.now += AGE_MS
             await rounds(cluster, 3)
         case "tend", at:

@@ -1,4 +1,4 @@
-"""Whom a node believes that was away for long, and what it does without asking a person."""
+"""Tests for how a node checks for missed deletions after a long absence."""
 
 import asyncio
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ SURE, UNSURE = MissedDeletions(), MissedDeletions(is_reliable=False)
 
 
 class Returning:
-    """Node 7, which has two companions and the file /x."""
+    """Node 7, which has two other members and the file /x."""
 
     def __init__(self) -> None:
         self.clock = SetClock()
@@ -42,7 +42,7 @@ class Returning:
         return self.absence
 
     async def hear(self, peer: int, answer: MissedDeletions) -> None:
-        """Look at a peer, with this outcome."""
+        """Run the check against a peer that returns the given result."""
         self.answers.append(answer)
         connection = SimpleNamespace(look_only=lambda: None)
         await self.absence.check_with_peer(
@@ -50,7 +50,7 @@ class Returning:
         )
 
     def forgotten(self, path: str = "/x") -> MissedDeletions:
-        """The answer of a peer that has deleted a file, and forgotten that."""
+        """Return the response of a peer that deleted a file and dropped its tombstone."""
         key = to_key(parse(path, allow_system=True))
         with self.repository.view() as view:
             return MissedDeletions(
@@ -96,7 +96,7 @@ async def test_who_began_with_the_clock_of_long_ago_asks_when_it_is_set(node: Re
         await away.require_may_sync()
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
-    # What is known to be forgotten elsewhere stays so, whatever the clock says.
+    # A detected missed deletion stays pending regardless of the clock.
     node.clock.ahead = then
     with pytest.raises(AwayError):
         await away.require_may_sync()
@@ -133,7 +133,7 @@ async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
         await node.hear(9, node.forgotten())
     with pytest.raises(AwayError) as caught:
         await away.require_may_sync()
-    assert "/x" not in caught.value.message  # whoever asks may not see it
+    assert "/x" not in caught.value.message  # the caller may lack access to it
     assert (await away.decide(deletes=True, author=7), files(node.repository)) == (1, {})
     assert dots.author(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
     with pytest.raises(ConflictError):
@@ -142,7 +142,7 @@ async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
 
 async def test_what_one_peer_has_forgotten_counts_when_two_answer_at_once(node: Returning) -> None:
     def delete(_: object) -> int:
-        wait_until(lambda: away._found)  # the first is still at work when the second answers
+        wait_until(lambda: away._found)  # the first check is still running when the second ends
         return 0
 
     away = await node.start()
@@ -168,7 +168,7 @@ async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Return
     with pytest.raises(ConflictError, match="no other node"):
         await away.decide(deletes=True)
     assert (await away.decide(deletes=False), away.may_sync) == (0, True)
-    with pytest.raises(AwayError, match="/x"):  # one was left after all
+    with pytest.raises(AwayError, match="/x"):  # a peer responds after all
         await node.hear(8, node.forgotten())
     await away.decide(deletes=False)
     await node.hear(8, node.forgotten())
@@ -183,7 +183,7 @@ async def test_who_joins_with_files_cannot_skip_the_comparison(node: Returning) 
 
 
 async def ran_alone(node: Returning) -> Absence:
-    """Start a copy that is 20 days old, and go on for 20 more without reaching anybody."""
+    """Start a 20-day-old copy and run it for 20 more days without reaching a peer."""
     await (await node.start(after_days=20))._record_running()
     away = await node.start(after_days=20)
     await away.require_may_sync()  # folder clients are served

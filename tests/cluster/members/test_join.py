@@ -1,4 +1,4 @@
-"""How a node asks to be let into a cluster."""
+"""Tests for the requests that a node sends to join a cluster."""
 
 import httpx
 import msgspec
@@ -20,7 +20,7 @@ NO_CLOCK = httpx.ConnectError("gone")
 
 
 class Cluster:
-    """A member that lets others in, and remembers how it was asked."""
+    """A fake member that accepts joins and records the requests."""
 
     def __init__(self, **replies: httpx.Response | Exception) -> None:
         self.replies = replies

@@ -1,4 +1,4 @@
-"""What a node would leave behind, and that it owes nothing to a cluster that it has left."""
+"""Tests for leaving a cluster and for the data that a departure would orphan."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -70,7 +70,7 @@ def test_who_leaves_is_another_node_that_may_write_where_it_could(folder: DataFo
 
 @pytest.fixture
 def repository() -> Iterator[Repository]:
-    """Of node 7, which has one companion."""
+    """Yield the repository of node 7, in a cluster with one other member."""
     nodes = [memory_repository(node) for node in (7, 8)]
     for one in nodes:
         Members(one).write((7, 8))

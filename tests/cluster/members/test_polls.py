@@ -1,4 +1,4 @@
-"""A member that takes only a part keeps no deletion from being forgotten, and brings none back."""
+"""Tests that a filtered member neither blocks tombstone expiry nor resurrects files."""
 
 from functools import partial
 from typing import Any
@@ -16,7 +16,7 @@ from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
 ONLY_A: dict[str, Any] = {"sync_paths": ("/a",)}
 ENOUGH = 6
-"""Rounds in which all acknowledge, and a question is asked and answered twice."""
+"""Enough rounds for all acknowledgements and for two complete polls."""
 
 
 async def deleted_long_ago(cluster: Cluster, *paths: str) -> None:
@@ -68,7 +68,7 @@ async def test_a_deletion_waits_for_a_member_that_has_the_file_outside_its_filte
 
 
 async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths: str) -> None:
-    """Delete paths and let time pass, while only records come from the member."""
+    """Delete paths and let time pass, pulling only poll responses from the member."""
     for path in paths:
         cluster.delete(whole, path)
     cluster.clock.now += AGE_MS
@@ -88,7 +88,7 @@ async def test_a_file_that_two_such_members_pass_on_between_their_answers_does_n
     cluster.narrow(other, **ONLY_A)
     cluster.delete(a, "/b")
     cluster.clock.now += AGE_MS
-    await rounds(cluster, 2)  # all have said that they take a part, and the question stands
+    await rounds(cluster, 2)  # all have reported their filters, and the poll is open
     await cluster.cycle(one, a)
     cluster.tend(one)
     await cluster.part(one, other, "/b")

@@ -1,4 +1,4 @@
-"""A copy of a data folder is found out; who can never pass on takes nothing."""
+"""Tests for detecting copied data folders and for permanently rejected nodes."""
 
 from datetime import UTC, datetime
 
@@ -17,14 +17,14 @@ from aeorsync.storage.repository import Repository
 
 
 class Runs:
-    """The runs of nodes that call us."""
+    """Simulates requests from different runs of a node."""
 
     def __init__(self) -> None:
         self.now = 0.0
         self.duplicates = DuplicateNodes(lambda: self.now)
 
     def refused(self, *runs: int, after_s: float = 0, node: int = 7) -> list[int]:
-        """Those of these calls that are taken for calls of a copy."""
+        """Return the runs whose requests are rejected as coming from a copy."""
         self.now += after_s
         found = []
         for run in runs:
@@ -47,7 +47,7 @@ def test_of_two_that_live_the_one_that_was_started_later_is_refused() -> None:
     for _ in range(3):
         assert runs.refused(2, 1, after_s=100) == [2]
     assert runs.refused(2, node=8) == []
-    # The original, started anew, and then the copy.
+    # The original restarts, and then the copy restarts.
     assert runs.refused(3, 4) == []
     assert runs.refused(3, 4, 3, after_s=TWIN_S + 1) == [4]
 
@@ -67,7 +67,7 @@ def test_request_delayed_across_a_restart_locks_no_run_out_permanently(
 
 
 def said(kind: type[AeorError], about: int = 1) -> AeorError:
-    """What another node answers, as `remote.messages` reads it."""
+    """Return another node's error response, as parsed by `remote.messages`."""
     error = kind("http://8 answered 403")
     error.told = f"node {about} may not"
     return error

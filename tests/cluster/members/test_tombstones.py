@@ -1,4 +1,4 @@
-"""Deletions are forgotten when everybody has heard of them, and then nothing comes back."""
+"""Tests that tombstones expire only when no member can resurrect the file."""
 
 from typing import Any
 
@@ -48,7 +48,7 @@ def test_whatever_happens_nobody_overclaims_and_nothing_deleted_comes_back(
         await cluster.settle()
         expected = cluster.expected()
         assert all(node.live() == expected for node in cluster.staying())
-        # Those graves may stay whose makers were removed before they could say what they know.
+        # Tombstones may remain if their writer was removed before publishing its version vector.
         staying = cluster.staying()
         ids = {node.id for node in staying}
         kept = {from_key(key) for key, made in cluster.written.values() if made.node not in ids}
@@ -67,7 +67,7 @@ def test_whatever_happens_nobody_overclaims_and_nothing_deleted_comes_back(
 
 
 async def is_forgotten(cluster: Cluster) -> bool:
-    """Whether nothing is left of any file, once all have met."""
+    """Sync all nodes and return whether no entry or tombstone remains."""
     await rounds(cluster, 5)
     return not any(node.entries() for node in cluster.nodes)
 
@@ -99,7 +99,7 @@ async def test_tombstones_are_kept_while_a_member_is_offline_and_dropped_after_i
     assert graves(a) == graves(b) == {"/a"}
     cluster.remove(a, away)
     await rounds(cluster, 3)
-    # It still has what was deleted, and nobody takes it.
+    # The removed node still has the deleted file, and no member accepts it.
     assert away.live()
     await cluster.cycle(a, away)
     await cluster.cycle(b, away)
@@ -137,7 +137,7 @@ async def test_an_acknowledgement_that_went_ahead_of_what_its_writer_knew_does_n
     for asker, server in ((b, a), (z, a), (a, b), (a, z)):
         await cluster.cycle(asker, server)
     cluster.delete(a, "/a")
-    # Only z knows of the stranger, who has what is deleted.
+    # Only z knows the unlisted node, which has the deleted file.
     await cluster.part(stranger, z, "/a")
     await cluster.cycle(z, a)
     await cluster.cycle(b, a)
@@ -198,7 +198,7 @@ async def test_tombstone_is_kept_until_all_that_its_writer_had_seen_is_known(
     version = put(stranger.repository, "/a", b"1")
     await cluster.cycle(b, a)
     await cluster.cycle(a, b)
-    # A client read the file on the stranger, and deletes it on a node that never heard of it.
+    # A client read the file on the unlisted node and deletes it on a node that never saw it.
     seen, deleted = Entry((version,)).context, state_of(version, deleted=True)
     a.repository.commit(lambda draft: draft.write(parse("/a"), deleted, seen)).result(timeout=30)
     cluster.clock.now += AGE_MS

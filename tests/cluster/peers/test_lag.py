@@ -1,4 +1,4 @@
-"""Healthy, laggy or unhealthy; and whether a node may yet hear of what it has never seen."""
+"""Tests for peer health and for paths that may still have changes pending on peers."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ def peer(
         ("active", 0, 0, "good"),
         ("active", LAGGY_MS - 1, 0, "good"),
         ("active", LAGGY_MS, 0, "laggy"),
-        # Much to take over is no illness.
+        # A large backlog alone is not unhealthy.
         ("active", 10**8, 0, "laggy"),
         ("active", UNHEALTHY_MS - 1, 1, "good"),
         ("active", UNHEALTHY_MS, 1, "unhealthy"),
@@ -48,7 +48,7 @@ def peer(
         ("disconnected", UNHEALTHY_MS, 1, "unhealthy"),
         ("honeymoon", UNHEALTHY_MS, 0, "unhealthy"),
         ("honeymoon", LAGGY_MS, 0, "good"),
-        # A clock that was set back since.
+        # The clock was set back in the meantime.
         ("active", -5, 0, "good"),
         ("disconnected", -5, 3, "good"),
     ],

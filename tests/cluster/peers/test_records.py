@@ -1,4 +1,4 @@
-"""What may be said of a link, and what is remembered of it."""
+"""Tests for validating and storing peer connection settings."""
 
 import msgspec
 import pytest

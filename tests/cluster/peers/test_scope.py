@@ -1,4 +1,4 @@
-"""What a node is given: by the links of who gives, narrowed to where nodes may write."""
+"""Tests for the paths that a peer may receive, given filters and write rights."""
 
 from collections.abc import Mapping
 
@@ -67,7 +67,7 @@ TABLE = PolicyTable([Policy(folder=TreePath("/a"), writers=(WRITER,))])
 
 
 def rights(roles: Mapping[int, Role] | None = None) -> WriteRights:
-    """Where nodes may write, as node 1 knows it: in /a only node 2."""
+    """Return node 1's view of the write rights: only node 2 may write in /a."""
     return WriteRights(OWN, lambda: TABLE, lambda: roles or {})
 
 

@@ -1,4 +1,4 @@
-"""Every cycle is written down, counted, and told of if it is worth it."""
+"""Tests for the history, counters, events and progress of sync cycles."""
 
 import asyncio
 from contextlib import nullcontext
@@ -29,7 +29,7 @@ LINK = LinkRecord(id=1, address=ADDRESS, node_id=2)
 
 
 def watch(stats: SyncStats, outcome: Report | Exception, link: LinkRecord = LINK) -> CycleRow:
-    """The row of a cycle that ends so."""
+    """Run a cycle with the given outcome and return its history row."""
     with pytest.raises(type(outcome)) if isinstance(outcome, Exception) else nullcontext():
         run(stats.watch(link, "pull", AsyncMock(side_effect=[outcome])))
     return stats.history.rows()[0]

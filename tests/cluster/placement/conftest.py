@@ -1,4 +1,4 @@
-"""A test that asks for ``it`` is played in a simulated cluster that has one file."""
+"""Runs each test that uses the ``it`` fixture in a simulated cluster with one file."""
 
 from collections.abc import Awaitable
 
@@ -17,12 +17,12 @@ from tests.tools.simulation.small import Schedule
 
 
 class Story:
-    """Two of four nodes keep a file that another one has written.
+    """A four-node cluster in which two nodes store a file that a third node wrote.
 
     Attributes:
         run: The cluster.
-        writer: It has the file, too, and may drop it.
-        keepers: Where it belongs.
+        writer: The node that wrote the file. It has a surplus copy that it may drop.
+        keepers: The nodes that the file is placed on.
     """
 
     async def begin(self, run: Placed) -> None:
@@ -39,23 +39,23 @@ class Story:
         assert all(node.holds(self.content) for node in (self.writer, *self.keepers))
 
     async def say(self, copies: int | str, zones: tuple[str, ...] = ()) -> None:
-        """Say who keeps the folder, and let all nodes hear it; nothing moves yet."""
+        """Set and replicate the folder's placement policy, without moving any data."""
         said = {"copies": copies, "zones": zones}
         self.run.placed(0).repository.policies.change(FOLDER, said).result(0)
         await self.run.gather()
 
     async def drops(self) -> bool:
-        """Whether the writer drops the file if it collects garbage now."""
+        """Collect garbage on the writer and return whether it dropped the file."""
         await self.run.collect(self.writer)
         return not self.writer.holds(self.content)
 
     async def asks(self, node: PlacedNode) -> bool:
-        """Whether a node confirms the file."""
+        """Return whether a node confirms that it holds the file."""
         reply = await node.holdings.confirm([HeldFile(self.path, self.content.hash.hex())])
         return reply.held == [0]
 
     def has(self, released: Released) -> bool:
-        """Whether a release of the writer has the file, and is valid."""
+        """Return whether a release by the writer is valid and includes the file."""
         is_valid = released.holds_for(self.writer.placement.digest)
         is_permitted = PERMIT.read(self.writer.disk) == released.permit
         return released.has(self.key, self.content.hash) and is_valid and is_permitted

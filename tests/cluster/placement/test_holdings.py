@@ -1,4 +1,4 @@
-"""A node drops a file only when all who keep it have it, whatever happens between their words."""
+"""Tests that a node drops a file only after all assigned holders have confirmed it."""
 
 from collections.abc import Callable
 from functools import partial
@@ -68,7 +68,7 @@ async def test_a_file_stays_if_fewer_nodes_can_keep_it_than_the_folder_asks_for(
 async def test_a_file_stays_if_the_others_have_its_bytes_only_in_other_chunks(it: Story) -> None:
     put(it.writer.repository, it.path, b"a film 2")
     await it.run.quiet()
-    it.content = it.run.take_in(it.writer, b"a film 2")  # another client cuts it in two
+    it.content = it.run.take_in(it.writer, b"a film 2")  # another client splits it into two chunks
     file = FileState(it.content, "text/plain", mtime=5)
     it.writer.repository.commit(lambda draft: put_file(draft, it.path, file)).result(0)
     assert not await it.drops()
@@ -117,7 +117,7 @@ async def test_who_confirmed_a_file_drops_none_there_for_a_while_whatever_is_sai
 async def test_what_others_said_is_not_relied_on_for_long(it: Story, *, sleeps: bool) -> None:
     released = await it.writer.holdings.release()
     assert it.has(released)
-    if sleeps:  # then only the wall clock goes on
+    if sleeps:  # during suspend, only the wall clock advances
         it.writer.clock.offset += int(RELEASE_S * 1000)
     else:
         it.run.world.now += int(RELEASE_S * 1000)
@@ -129,7 +129,7 @@ async def test_who_is_about_to_drop_a_file_confirms_it_only_if_it_stays(it: Stor
     others = frozenset(node.id for node in it.run.up() if node is not it.writer)
     it.writer.placement.failed = others
     assert await it.asks(it.writer)
-    it.writer.placement.failed = frozenset()  # the placement is again what it was
+    it.writer.placement.failed = frozenset()  # the original placement is restored
     assert not it.has(released)
 
 

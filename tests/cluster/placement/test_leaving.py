@@ -1,4 +1,4 @@
-"""A node that leaves waits for those that keep its files from then on, unless they leave too."""
+"""Tests that a leaving node waits until the remaining holders have its files."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -22,7 +22,7 @@ from tests.support.repositories import put
 
 
 class Holders:
-    """The other nodes: they fetch one more file each time they are asked."""
+    """Fake holders that fetch up to ``most`` more files on each confirmation request."""
 
     links = dict
 
@@ -52,7 +52,7 @@ def _we_are_leaving(ours: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def handed_over(ours: Repository, holders: Holders) -> tuple[Handover, int]:
-    """The end of a handover, and how many looks it took."""
+    """Complete a handover and return it with the number of scans it took."""
     handover, looks = Handover(ours, holders), 1
     while not await handover.complete("one"):
         looks += 1

@@ -1,4 +1,4 @@
-"""Whatever belongs on a node comes there, also old versions and deleted files."""
+"""Tests that a node fetches all files placed on it, including past versions."""
 
 from collections.abc import Iterator
 from concurrent.futures import Future
@@ -89,7 +89,7 @@ async def test_what_was_dropped_while_the_folder_had_another_policy_for_a_moment
     it: Story,
 ) -> None:
     node = it.keepers[0]
-    await it.say(1, ("attic" if node.id % 2 else "cellar",))  # that is where it is not
+    await it.say(1, ("attic" if node.id % 2 else "cellar",))  # a zone that the node is not in
     for other in it.run.up():
         assert other is node or await other.keeper.rebalance()
     await it.run.collect(node)
@@ -157,13 +157,13 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
 
 
 def past(node: PlacedNode, key: bytes) -> set[Content]:
-    """What a node knows to have been at a path."""
+    """Return the contents of the past versions that a node knows at a path."""
     with node.repository.view() as view:
         return {one.version.content for one in past_versions(view, from_key(key))}
 
 
 async def save_twice(it: Story) -> Content:
-    """Replace the file twice before anybody hears of it; return what was between."""
+    """Overwrite the file twice before syncing, and return the intermediate content."""
     it.run.world.now += HOUR_MS
     between = put(it.writer.repository, it.path, b"another film").content
     it.run.world.now += HOUR_MS

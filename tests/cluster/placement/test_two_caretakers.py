@@ -1,4 +1,4 @@
-"""Two processes of one node look after it at once: none drops what the other one has confirmed."""
+"""Tests that of two concurrent leaders, neither drops a file the other confirmed."""
 
 import asyncio
 import time
@@ -38,7 +38,7 @@ def postgres() -> Iterator[Server]:
 
 @dataclass
 class Sees(Keeps):
-    """What a process takes for the places of files; one copy is enough."""
+    """One process's view of file placement, with one copy required."""
 
     def share(self, key: bytes) -> Share | None:
         return None if self.keeps(key) else Share(1, (), 0)
@@ -49,7 +49,7 @@ async def _confirms(*_: object, **__: object) -> bytes:
 
 
 class Process:
-    """A process that looks after the node, or thinks that it does."""
+    """A process that is the node's leader, or believes that it is."""
 
     def __init__(self, repository: Repository, placement: Sees) -> None:
         self.repository = repository
@@ -64,15 +64,15 @@ class Process:
         self.holdings = Holdings(repository, lambda: links, SystemClock())
 
     def release(self) -> Released:
-        """Ask other nodes for what may go from here."""
+        """Ask other nodes which local files may be dropped."""
         return asyncio.run(self.holdings.release())
 
     def drop(self, released: Released) -> int:
-        """Collect garbage; return how many chunks went."""
+        """Collect garbage and return the number of deleted chunks."""
         return Collector(self.repository, SystemClock()).run(released=released).chunks
 
     def confirms(self) -> bool:
-        """Whether it tells another node that this one keeps the film."""
+        """Return whether the process confirms to a peer that this node holds the film."""
         film = HeldFile(FILM, content_hash(b"film").hex())
         return asyncio.run(self.holdings.confirm([film])).held == [0]
 
@@ -85,7 +85,7 @@ def conninfo(postgres: Server) -> Iterator[str]:
 
 @pytest.fixture
 def processes(conninfo: str) -> Iterator[tuple[Process, Process]]:
-    """One is about to drop a film; for the other one it belongs here, since others are away."""
+    """Yield a process about to drop a film, and one that must keep it as peers are down."""
     bucket, wall = Bucket(), SystemClock()
     with ExitStack() as stack:
         one, other = (

@@ -1,4 +1,4 @@
-"""One replication cycle with an honest peer."""
+"""Tests for one pull cycle with a well-behaved peer."""
 
 from typing import Any
 
@@ -62,7 +62,7 @@ def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
     put_each(theirs, {"/d/a": noise(5000), "/d/b": bytes(50_000)})
     report = cycle(ours, peer)
     assert (report.told, report.changed, report.files, report.skipped) == (3, 3, 2, 0)
-    assert 5000 < report.bytes < 6000  # as sent: zeros shrink
+    assert 5000 < report.bytes < 6000  # compressed size: the zeros shrink
     remove(theirs, "/d/a")
     report = cycle(ours, peer)
     assert (report.changed, report.files, report.bytes) == (1, 1, 0)
@@ -99,7 +99,7 @@ def test_concurrent_edits_conflict_on_both_sides_and_known_entries_are_skipped(
     put(ours, "/a", b"ours")
     put(theirs, "/a", b"theirs")
     assert cycle(ours, peer).conflicts == 1
-    with theirs.view() as view:  # a part of what we know
+    with theirs.view() as view:  # a subset of the locally known versions
         plan = make_plan(ours, [pack(list(view.walk()))])
     assert (plan.entries_sent, plan.new_entries, plan.problems) == (1, [], [])
     assert cycle(theirs, FakePeer(ours)).conflicts == 1
@@ -132,7 +132,7 @@ def test_what_we_know_to_be_old_costs_no_chunks(
 def test_two_files_under_one_dot_are_both_kept(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    # Only a copied database makes such: the same version number for two contents.
+    # Only a copied database can produce the same dot for two contents.
     clone = replace(put(theirs, "/a", b"one"), content=theirs.store_small(b"two"))
     cycle(ours, peer)
     peer.items = lambda _: [(b"a", encode_entry(Entry((clone,))))]
@@ -140,7 +140,7 @@ def test_two_files_under_one_dot_are_both_kept(
     assert versions_in_conflict(ours) == [b"one", b"two"]
 
 
-# Filters, of which the fake peer knows nothing
+# Filters, which the fake peer ignores
 
 
 def test_excluded_paths_are_skipped_even_if_the_peer_sends_them(

@@ -1,4 +1,4 @@
-"""Which bytes a cycle asks for: no more than it lacks, and no more than fit on the disk."""
+"""Tests that a cycle requests only chunks that are missing and that fit on the disk."""
 
 from collections.abc import Callable
 from functools import partial
@@ -27,7 +27,7 @@ OLD = noise(MIB)
 
 
 def ids_asked(peer: FakePeer) -> list[list[bytes]]:
-    """The chunks that each request named."""
+    """Return the chunk ids of each request."""
     bodies = [request.body for request in peer.asked("/sync/chunks")]
     return [[body[at : at + 32] for at in range(0, len(body), 32)] for body in bodies]
 
@@ -46,7 +46,7 @@ def test_a_large_file_comes_in_its_order_in_bounded_batches_and_is_not_read_back
     assert [name for batch in batches for name in batch] == list(sizes)
     assert max(sum(sizes[name] for name in batch) for batch in batches) <= MIB
     assert (report.changed, report.chunks, read) == (1, len(pieces) + len(sizes), [])
-    # Most of that is here already: it is read once, in one go.
+    # Most chunks are already stored, so the file is verified in a single read.
     put_large(theirs, "/big", b"!" + data)
     assert cycle(ours, peer).chunks <= 6
     assert (read, get(ours, "/big")) == ([len(data) + 1], b"!" + data)
@@ -105,7 +105,7 @@ def test_peer_that_sent_a_damaged_chunk_is_asked_to_verify_it(
     assert (cycle(ours, peer).problem_count, files(ours)) == (0, {"/a": b"good"})
 
 
-# Room
+# Free space
 
 
 def test_what_does_not_fit_is_not_fetched_and_all_else_is(
@@ -174,7 +174,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
 
 @pytest.fixture
 def willing(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
-    """A peer that knows deltas, and gave us a file already."""
+    """Return a peer that supports deltas and from which one file was already pulled."""
     peer.deltas = encode_delta
     put_large(theirs, "/f", OLD)
     cycle(ours, peer)

@@ -1,4 +1,4 @@
-"""Large files are hashed while they come in, so that next to nothing is left to do at the end."""
+"""Tests that large files are hashed incrementally during the download."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -19,7 +19,7 @@ from tests.support.repositories import memory_repository
 
 @pytest.fixture(scope="module")
 def repository() -> Iterator[Repository]:
-    """It has a file in which some chunks come twice."""
+    """Yield a repository with a file that contains repeated chunks."""
     with closing(memory_repository()) as made:
         data = noise(2 * MIB)
         put_large(made, "/big", data + data[:MIB] + data)
@@ -27,7 +27,7 @@ def repository() -> Iterator[Repository]:
 
 
 def fed(repository: Repository, claimed: Content, names: list[bytes]) -> FileHashes:
-    """After these chunks of the file have come."""
+    """Return the hashing state after the given chunks have arrived."""
     told = FileHashes(repository, [claimed], dict.fromkeys(ids_of(repository, "/big"), 1))
     for name in names:
         told.add_chunk(name, repository.plain_chunk(name))
