@@ -54,7 +54,7 @@ histories = st.lists(
 
 @settings(max_examples=25)
 @given(histories)
-def test_spans_cover_every_row_in_the_order_of_their_first(
+def test_spans_cover_every_row_and_are_ordered_by_their_first_row(
     history: list[tuple[bytes, int]],
 ) -> None:
     here: dict[bytes, int] = {}
@@ -83,7 +83,7 @@ def test_spans_cover_every_row_in_the_order_of_their_first(
         ("/.aeordb-systematic", ReaderFilter(), True),
     ],
 )
-def test_a_sieve_lets_through_what_its_reader_asked_for(
+def test_reader_filter_passes_only_requested_paths(
     path: str, sieve: ReaderFilter, *, passes: bool
 ) -> None:
     assert sieve.passes(to_key(parse(path, allow_system=True))) is passes
@@ -117,7 +117,7 @@ def listing(repository, wanted: Filter) -> list[list[bytes]]:
 
 @settings(max_examples=200)
 @given(st.lists(globs, min_size=1, max_size=3), st.sampled_from([1, 3, 1000]))
-def test_a_listing_has_all_that_its_globs_match_once_and_in_order(filled, texts, scan) -> None:
+def test_listing_returns_each_glob_match_once_and_in_order(filled, texts, scan) -> None:
     wanted = Filter.parse(texts)
     with filled.view() as view:
         expected = [key for key, _ in view.walk() if wanted.passes(from_key(key))]
@@ -125,7 +125,7 @@ def test_a_listing_has_all_that_its_globs_match_once_and_in_order(filled, texts,
         assert [key for page in listing(filled, wanted) for key in page] == expected
 
 
-def test_the_listing_of_a_folder_does_not_go_through_the_rest_of_the_tree(filled) -> None:
+def test_folder_listing_does_not_scan_the_rest_of_the_tree(filled) -> None:
     with mock.patch.object(feed, "MAX_SCAN", 6):
         pages = listing(filled, Filter.parse(["/b", "/b/**"]))
     assert pages == [[b"b", b"b\0a", b"b\0ab", b"b\0ab\0x", b"b\0b"]]
