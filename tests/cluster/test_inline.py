@@ -43,7 +43,7 @@ def known(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
     return peer
 
 
-def test_a_small_file_is_here_after_one_exchange_and_is_not_stored_twice(
+def test_inline_file_arrives_in_one_request_and_is_stored_once(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     root = ours.head.root.hex()
@@ -57,7 +57,7 @@ def test_a_small_file_is_here_after_one_exchange_and_is_not_stored_twice(
     assert (known.requests[0].query, ours.head.root) == (f"along={root[:16]}", theirs.head.root)
 
 
-def test_what_did_not_come_along_is_asked_for(
+def test_file_that_was_not_inlined_is_requested(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     send_along(known, *inline_frames(theirs, [put(theirs, "/f", b"small").content]))
@@ -66,7 +66,7 @@ def test_what_did_not_come_along_is_asked_for(
     assert (get(ours, "/f"), get(ours, "/g")) == (b"small", noise(10_000))
 
 
-def test_a_wrong_byte_that_comes_along_is_never_stored(
+def test_corrupt_inline_chunk_is_never_stored(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     put(theirs, "/f", b"small")
@@ -75,7 +75,7 @@ def test_a_wrong_byte_that_comes_along_is_never_stored(
     assert (get(ours, "/f"), known.count("/sync/chunks")) == (b"small", 1)
 
 
-def test_a_chunk_that_is_right_and_no_file_of_that_hash_is_not_believed(
+def test_inline_chunk_that_belongs_to_no_file_is_discarded(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     put(theirs, "/f", b"small")
@@ -85,7 +85,7 @@ def test_a_chunk_that_is_right_and_no_file_of_that_hash_is_not_believed(
     assert ours.missing([chunk_id(b"other")]), "nobody needs it, so it is not kept"
 
 
-def test_of_small_files_that_are_here_nothing_is_left_to_do(
+def test_only_a_few_stored_small_files_count_as_complete(
     ours: Repository, theirs: Repository
 ) -> None:
     here, large = ours.store_small(b"the same"), ours.store_small(noise(LARGEST_INLINE + 1))
@@ -105,7 +105,7 @@ def test_all_inline_files_are_verified_however_many_there_are(
     ).is_all
 
 
-def test_only_what_was_written_here_a_moment_ago_goes_along(
+def test_only_recent_local_writes_are_inlined(
     ours: Repository, theirs: Repository, known: FakePeer
 ) -> None:
     seq = theirs.head.seq
@@ -119,7 +119,7 @@ def test_only_what_was_written_here_a_moment_ago_goes_along(
     assert along(theirs, "0" * 16, None) == [], "nor a listing"
 
 
-def test_what_is_large_and_what_is_many_stays_behind(theirs: Repository) -> None:
+def test_inlining_is_limited_by_file_size_and_count(theirs: Repository) -> None:
     seq = theirs.head.seq
     put(theirs, "/large", noise(LARGEST_INLINE + 1))
     assert along(theirs, "", seq) == []
