@@ -125,7 +125,7 @@ def test_invalid_entry_is_a_problem_and_the_others_are_applied(
 
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
-def test_a_lie_is_none_the_better_for_bytes_that_come_along(
+def test_invalid_entry_is_rejected_even_with_inline_content(
     ours: Repository, theirs: Repository, peer: FakePeer, lie: Item
 ) -> None:
     tell(peer, lie)
@@ -149,7 +149,7 @@ def test_rejected_entry_is_retried_and_accepted_once_it_is_valid(
     assert recorded(ours, liar) is not None
 
 
-def test_pages_after_a_partial_one_are_taken_but_the_cursor_stays_before_it(
+def test_pages_after_a_partial_page_are_applied_but_the_cursor_stays(
     ours: Repository, liar: FakePeer
 ) -> None:
     liar.page_size = 1
@@ -173,7 +173,7 @@ def test_key_sent_twice_is_merged(ours: Repository, liar: FakePeer) -> None:
 
 @pytest.mark.parametrize("lie", ["flipped", "bomb", "quiet bomb", "other size"])
 @pytest.mark.parametrize("victim", GOOD)
-def test_wrong_bytes_under_a_hash_are_not_stored(
+def test_chunk_that_does_not_match_its_hash_is_not_stored(
     ours: Repository, liar: FakePeer, lie: str, victim: str
 ) -> None:
     name, honest = ids_of(liar.repository, victim)[0], liar.chunk
@@ -249,7 +249,7 @@ def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
 
 
 @pytest.mark.parametrize("depth", [0, 1])
-def test_a_reference_to_nothing_is_refused(ours: Repository, liar: FakePeer, depth: int) -> None:
+def test_zero_length_chunk_reference_is_rejected(ours: Repository, liar: FakePeer, depth: int) -> None:
     refs = pack_references([(chunk_id(b"bad"), 3), (chunk_id(b""), 0)])
     forged = manifest(liar, refs, 3) if depth else content(refs=refs)
     assert "zero bytes" in refused(ours, liar, forged)
@@ -288,7 +288,7 @@ BREAKS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
 
 @pytest.mark.parametrize("part", ["diff", "chunks"])
 @pytest.mark.parametrize("lie", BREAKS)
-def test_a_broken_stream_ends_the_cycle_and_the_next_one_heals(
+def test_broken_stream_ends_the_cycle_and_the_next_cycle_recovers(
     ours: Repository, liar: FakePeer, part: str, lie: str
 ) -> None:
     liar.frames = lambda name, frames: BREAKS[lie](frames) if name == part else frames
@@ -308,7 +308,7 @@ def test_a_broken_stream_ends_the_cycle_and_the_next_one_heals(
     ],
     ids=["a strange chunk", "the peer gives up"],
 )
-def test_one_workers_failure_ends_the_cycle_and_says_why(
+def test_failure_of_one_worker_ends_the_cycle_with_its_error(
     ours: Repository,
     liar: FakePeer,
     monkeypatch: pytest.MonkeyPatch,
