@@ -23,7 +23,7 @@ from tests.support.repositories import files, put
 AWAY = "http://away:1"
 
 
-async def test_a_peer_that_is_added_is_pulled_from_also_after_a_restart(
+async def test_added_peer_is_pulled_from_also_after_a_restart(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     put(peer.repository, "/a/1", b"one")
@@ -40,7 +40,7 @@ async def test_a_peer_that_is_added_is_pulled_from_also_after_a_restart(
         await arrived(ours, "/a/2")
 
 
-async def test_a_new_sync_interval_holds_for_the_links_that_run(network: Network) -> None:
+async def test_new_sync_interval_applies_to_running_connections(network: Network) -> None:
     async with network.member(B) as member:
         member.set_sync_interval(0.002)
         before = state(member).sync_status.total_syncs
@@ -60,7 +60,7 @@ async def test_node_with_a_damaged_tree_starts_because_its_peers_can_repair_it(
         await until(lambda: state(member).state != "disconnected")
 
 
-async def test_a_peer_that_is_away_can_be_added_before_the_start_and_is_learned_later(
+async def test_offline_peer_can_be_added_before_start_and_is_identified_later(
     peer: FakePeer, network: Network
 ) -> None:
     member = network.unstarted()
@@ -73,7 +73,7 @@ async def test_a_peer_that_is_away_can_be_added_before_the_start_and_is_learned_
     await member.stop()
 
 
-async def test_adding_a_peer_again_changes_only_what_is_given(
+async def test_adding_a_peer_again_changes_only_the_given_settings(
     ours: Repository, network: Network
 ) -> None:
     async with network.member() as member:
@@ -88,7 +88,7 @@ async def test_adding_a_peer_again_changes_only_what_is_given(
     assert (record.label, record.sync_paths) == ("east", ("/b/**",))
 
 
-async def test_this_node_is_no_peer_of_its_own(peer: FakePeer, network: Network) -> None:
+async def test_node_cannot_be_added_as_its_own_peer(peer: FakePeer, network: Network) -> None:
     peer.node_id = 1
     async with network.member() as member:
         for address, node_id in (("http://me:1/", None), (AWAY, 1), (B, None)):
@@ -102,7 +102,7 @@ async def test_this_node_is_no_peer_of_its_own(peer: FakePeer, network: Network)
     [("b:1", PeerTerms()), (B, PeerTerms(label="a\nb")), (B, PeerTerms(sync_paths=["["]))],
     ids=["address", "label", "filter"],
 )
-async def test_nonsense_is_refused_before_anybody_is_asked(
+async def test_invalid_peer_settings_are_rejected_before_any_request(
     network: Network, address: str, terms: PeerTerms
 ) -> None:
     async with network.member() as member:
@@ -111,7 +111,7 @@ async def test_nonsense_is_refused_before_anybody_is_asked(
         assert (member.peers(), network.dialed) == ([], [])
 
 
-async def test_a_peer_that_hangs_holds_up_neither_who_adds_it_nor_other_links(
+async def test_hanging_peer_blocks_neither_add_peer_nor_other_connections(
     ours: Repository,
     peer: FakePeer,
     third: FakePeer,
@@ -127,7 +127,7 @@ async def test_a_peer_that_hangs_holds_up_neither_who_adds_it_nor_other_links(
         await arrived(ours, "/a")
 
 
-async def test_a_wake_up_call_reaches_the_peer_and_those_who_may_be_it(
+async def test_wake_reaches_the_named_peer_and_unidentified_peers(
     ours: Repository, peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
@@ -150,7 +150,7 @@ async def test_a_wake_up_call_reaches_the_peer_and_those_who_may_be_it(
 # Changes
 
 
-async def test_what_needs_no_new_connection_leaves_it_alone(
+async def test_changing_filters_or_limits_does_not_reconnect(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     put(peer.repository, "/q/b", b"2")
@@ -167,14 +167,14 @@ async def test_what_needs_no_new_connection_leaves_it_alone(
     assert (record.label, record.bandwidth_limit) == ("b", 9999)
 
 
-async def test_one_bad_term_and_nothing_is_changed(ours: Repository, network: Network) -> None:
+async def test_one_invalid_setting_rejects_the_whole_change(ours: Repository, network: Network) -> None:
     async with network.member(B) as member:
         with pytest.raises(BadRequestError):
             await member.change_peer(2, PeerTerms(label="new", direction="sideways"))
         assert state(member).label is LinkStore(ours).links()[0].label is None
 
 
-async def test_a_paused_link_moves_nothing_and_stays_paused_over_a_restart(
+async def test_paused_connection_transfers_nothing_and_stays_paused_after_restart(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member(B) as member:
@@ -276,7 +276,7 @@ async def test_trigger_pulls_from_every_active_peer_and_reports_the_results(
     assert bad == {"node_id": 3, "ok": False}
 
 
-async def test_a_trigger_by_force_activates_whatever_answers(
+async def test_forced_trigger_activates_every_reachable_peer(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     peer.clock_ms = lambda: NOW + 3_600_000
@@ -293,7 +293,7 @@ async def test_a_trigger_by_force_activates_whatever_answers(
         assert files(ours) == {"/a": b"one"}
 
 
-async def test_a_trigger_does_not_wait_for_ever(
+async def test_trigger_times_out(
     peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(on_demand, "TRIGGER_S", 0.05)
@@ -303,7 +303,7 @@ async def test_a_trigger_does_not_wait_for_ever(
         assert (result.ok, result.error) == (False, "timed out after 0.05 s")
 
 
-async def test_a_trigger_asks_no_peer_from_which_nothing_is_pulled(
+async def test_trigger_skips_push_only_peers(
     peer: FakePeer, network: Network
 ) -> None:
     async with network.member() as member:
