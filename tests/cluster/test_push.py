@@ -47,7 +47,7 @@ def is_recorded(ours: Repository, peer: FakePeer) -> bool:
     return LinkStore(ours).pushed(context(ours, peer).link) is not None
 
 
-def test_everything_we_have_arrives_page_by_page_and_then_one_question_is_enough(
+def test_push_sends_all_pages_and_the_next_push_needs_one_request(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feed, "PAGE_ITEMS", 10)
@@ -64,7 +64,7 @@ def test_everything_we_have_arrives_page_by_page_and_then_one_question_is_enough
     assert (theirs.head.seq, len(peer.requests)) == (seq, asked + 1)
 
 
-def test_a_report_counts_conflicts_and_takes_new_folders_for_no_files(
+def test_push_report_counts_conflicts_and_does_not_count_folders_as_files(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_each(ours, {"/new/folder/a": b"one", "/both": b"ours"})
@@ -83,7 +83,7 @@ def test_a_report_counts_conflicts_and_takes_new_folders_for_no_files(
         ({}, PushPolicy(excludes=("/b",)), False),
     ],
 )
-def test_who_took_all_we_have_knows_what_we_know_and_nobody_else(
+def test_only_an_unfiltered_push_transfers_the_version_vector(
     ours: Repository,
     theirs: Repository,
     link: dict[str, object],
@@ -101,7 +101,7 @@ def test_who_took_all_we_have_knows_what_we_know_and_nobody_else(
     assert (99 in theirs.known()) is is_told
 
 
-def test_what_was_pushed_does_not_come_back_nor_go_again(
+def test_pushed_changes_are_neither_pulled_back_nor_pushed_again(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     keep_no_versions(ours)
@@ -120,7 +120,7 @@ def test_what_was_pushed_does_not_come_back_nor_go_again(
     assert ours.head.root == theirs.head.root
 
 
-def test_a_large_file_goes_in_bounded_rounds_and_a_small_edit_sends_little(
+def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "MAX_LACKING", 20)
@@ -136,7 +136,7 @@ def test_a_large_file_goes_in_bounded_rounds_and_a_small_edit_sends_little(
     assert ours.head.root == theirs.head.root
 
 
-def test_filters_of_both_ends_hold_and_widening_them_brings_the_rest(
+def test_filters_of_both_nodes_apply_and_widening_them_pushes_the_rest(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     for name in ("/a/x", "/a/y", "/b/x"):
@@ -157,7 +157,7 @@ def test_filters_of_both_ends_hold_and_widening_them_brings_the_rest(
 
 
 @pytest.mark.parametrize("stance", [PushPolicy(takes=False), PushPolicy(is_linked=True)])
-def test_a_peer_that_needs_or_wants_nothing_is_sent_nothing(
+def test_peer_that_pulls_or_declines_pushes_is_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer, stance: PushPolicy
 ) -> None:
     put(ours, "/a", b"one")
@@ -171,7 +171,7 @@ def test_a_peer_that_needs_or_wants_nothing_is_sent_nothing(
     assert files(theirs) == {"/a": b"one"}
 
 
-def test_who_is_asked_to_pushes_to_a_peer_that_pulls(
+def test_requested_push_is_sent_even_to_a_peer_that_pulls(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/a", b"one")
@@ -180,7 +180,7 @@ def test_who_is_asked_to_pushes_to_a_peer_that_pulls(
     assert files(theirs) == {"/a": b"one"}
 
 
-def test_the_record_comes_last_and_a_broken_push_resumes_without_sending_a_chunk_again(
+def test_interrupted_push_resumes_without_resending_chunks(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feed, "PAGE_ITEMS", 1)
@@ -228,7 +228,7 @@ def test_peer_restored_to_the_state_of_its_receipt_gets_its_own_files_again(
         assert files(peer.repository) == files(ours) == {"/a": b"one", "/b": b"theirs"}
 
 
-def test_who_takes_more_than_before_knows_no_more_until_it_was_offered_everything(
+def test_widened_filter_updates_the_version_vector_only_after_a_full_offer(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in "abc":
@@ -249,7 +249,7 @@ def test_who_takes_more_than_before_knows_no_more_until_it_was_offered_everythin
     assert ours.known().items() <= theirs.known().items()
 
 
-def test_a_file_with_a_damaged_chunk_is_a_problem_and_the_rest_goes_on(
+def test_file_with_a_damaged_chunk_is_reported_and_the_rest_is_pushed(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put_each(ours, {"/bad": b"bad", "/good": b"good", "/lost": b"lost"})
@@ -263,7 +263,7 @@ def test_a_file_with_a_damaged_chunk_is_a_problem_and_the_rest_goes_on(
     assert files(theirs) == files(ours)
 
 
-def test_what_the_peer_refused_is_offered_again_and_what_follows_goes_ahead(
+def test_rejected_entry_is_offered_again_and_does_not_block_later_ones(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(theirs, "is_too_far_ahead", lambda _: True)
@@ -301,7 +301,7 @@ def test_invalid_response_from_the_receiver_ends_the_push(
     assert not is_recorded(ours, peer)
 
 
-def test_a_receiver_that_changes_its_mind_all_the_time_ends_the_push(
+def test_push_fails_if_the_receiver_keeps_changing_its_filters(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(feed, "PAGE_ITEMS", 1)
@@ -322,7 +322,7 @@ histories = st.lists(st.tuples(st.booleans(), sound) | turns, min_size=5, max_si
 
 @settings(max_examples=25)
 @given(histories, st.integers(1, 3))
-def test_whatever_happens_a_push_and_a_pull_make_both_equal(
+def test_push_and_pull_converge_after_any_history(
     history: list[tuple[bool, Operation] | str], page: int
 ) -> None:
     ours, theirs = memory_repository(1), memory_repository(2)
