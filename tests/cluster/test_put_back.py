@@ -90,7 +90,7 @@ async def test_restored_node_loses_only_its_unreplicated_writes(tmp_path: Path, 
         assert not conflicts(a)
 
 
-async def test_two_nodes_of_one_folder_mint_no_dot_twice_and_lose_nothing(tmp_path: Path) -> None:
+async def test_copied_data_folder_reuses_no_dot_and_loses_nothing(tmp_path: Path) -> None:
     async with Host(tmp_path / "a", 1) as a, Host(tmp_path / "b", 2) as b:
         put(a.repository, "/old", b"old")
         await exchange(a, b)
@@ -119,7 +119,7 @@ async def after_losing(base: Path, pattern: str) -> AsyncIterator[tuple[Host, Ho
         assert get(a.repository, "/x") == get(b.repository, "/x") == b"x" * 100_000
 
 
-async def test_a_node_whose_database_is_lost_is_another_one_and_gets_everything(
+async def test_node_that_lost_its_database_gets_a_new_id_and_syncs_everything(
     tmp_path: Path,
 ) -> None:
     async with after_losing(tmp_path, "meta.sqlite3*") as (a, b):
@@ -131,7 +131,7 @@ async def test_a_node_whose_database_is_lost_is_another_one_and_gets_everything(
         assert_equal(a, b)
 
 
-async def test_a_node_whose_packs_are_lost_never_serves_a_wrong_byte(tmp_path: Path) -> None:
+async def test_node_that_lost_its_packs_never_serves_wrong_data(tmp_path: Path) -> None:
     async with after_losing(tmp_path, "packs/*") as (a, b):
         with pytest.raises(AeorError):
             get(a.repository, "/x")
@@ -163,7 +163,7 @@ CLOCKS: dict[str, Callable[[], FakeClock]] = {
 
 
 @pytest.mark.parametrize("name", CLOCKS)
-async def test_whatever_the_clock_says_later_edits_replace_and_deletions_stay(
+async def test_later_edits_and_deletions_win_regardless_of_the_clock(
     tmp_path: Path, name: str
 ) -> None:
     async with (
@@ -192,7 +192,7 @@ async def test_whatever_the_clock_says_later_edits_replace_and_deletions_stay(
         assert_equal(a, b)
 
 
-async def test_a_clock_that_jumps_at_any_moment_makes_nothing_but_other_times(
+async def test_clock_jumps_affect_only_timestamps(
     tmp_path: Path,
 ) -> None:
     clock = FakeClock()
