@@ -42,7 +42,7 @@ def lose(repository: Repository, *paths: str) -> None:
     repository._store.commit(Commit(head, after, nodes=edited.made))
 
 
-def test_whatever_the_peer_has_and_we_lack_comes_here_and_then_one_exchange_is_enough(
+def test_repair_pulls_all_missing_entries_and_the_next_needs_one_round_trip(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     keep_no_versions(ours)
@@ -62,7 +62,7 @@ def test_whatever_the_peer_has_and_we_lack_comes_here_and_then_one_exchange_is_e
     assert (report.is_equal, ours.head, peer.asked("/sync/wake")) == (True, before, [])
 
 
-def test_what_only_we_have_is_kept_and_the_peer_is_asked_to_fetch_it(
+def test_repair_keeps_local_only_files_and_asks_the_peer_to_pull_them(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/both", b"both")
@@ -86,7 +86,7 @@ def test_edits_on_both_sides_conflict_although_the_peer_cannot_be_notified(
     assert (report.pulled.conflicts, versions_in_conflict(ours)) == (1, [b"o", b"t"])
 
 
-def test_few_differences_among_many_cost_few_exchanges_and_bytes_on_either_side(
+def test_few_differences_in_a_large_tree_cost_few_round_trips_and_bytes(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.storage.commit.draft._MAX_READ", 1000)  # simulate a larger tree
@@ -105,7 +105,7 @@ def test_few_differences_among_many_cost_few_exchanges_and_bytes_on_either_side(
     assert (report.pulled.changed, report.is_equal, ours.head.root) == (2, True, theirs.head.root)
 
 
-def test_a_filtered_link_takes_what_matches_and_nothing_else(
+def test_filtered_repair_pulls_only_matching_paths(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/in/a", b"a")
@@ -117,7 +117,7 @@ def test_a_filtered_link_takes_what_matches_and_nothing_else(
     assert not repair(ours, peer, sync_paths=("/in/**",)).asked_peer
 
 
-def test_nodes_that_a_commit_dropped_meanwhile_are_looked_for_in_the_new_tree(
+def test_repair_continues_in_the_new_tree_after_a_concurrent_commit(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_many(theirs, NAMES)
@@ -135,7 +135,7 @@ def test_nodes_that_a_commit_dropped_meanwhile_are_looked_for_in_the_new_tree(
     assert set(files(ours).values()) == {b"moved 1"}
 
 
-def test_a_peer_that_never_stands_still_is_given_up_for_now(
+def test_repair_gives_up_on_a_constantly_changing_peer(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/a", b"a")
@@ -154,7 +154,7 @@ def test_a_peer_that_never_stands_still_is_given_up_for_now(
     [(5, True, True), (900, True, False), (5, False, False)],
     ids=["little differs", "much differs", "no tree is shown"],
 )
-def test_nodes_with_nearly_the_same_files_compare_and_others_list_them(
+def test_first_cycle_compares_similar_trees_and_lists_dissimilar_ones(
     ours: Repository,
     theirs: Repository,
     peer: FakePeer,
@@ -212,7 +212,7 @@ LIES: dict[str, Callable[[FakePeer], None]] = {
 
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)
-def test_a_lie_about_a_tree_ends_the_repair_and_nothing_is_stored(
+def test_invalid_tree_node_ends_the_repair_and_nothing_is_stored(
     ours: Repository, theirs: Repository, peer: FakePeer, lie: Callable[[FakePeer], None]
 ) -> None:
     put(theirs, "/a", b"a")
@@ -254,7 +254,7 @@ def test_a_node_missing_from_our_own_tree_is_fetched(
         assert list(files(ours)) == [*NAMES, "/more"]
 
 
-def test_a_node_that_nobody_has_is_an_error_that_says_so(
+def test_tree_node_missing_on_both_nodes_is_reported_as_corruption(
     theirs: Repository, peer: FakePeer, tmp_path: Path
 ) -> None:
     with closing(open_repository(tmp_path, node=1)) as ours:
