@@ -88,7 +88,7 @@ def cut_off(peer: FakePeer, answers: int) -> FakePeer:
     )
 
 
-def test_a_tree_comes_once_with_all_its_files_and_is_forgotten_with_its_name(
+def test_snapshot_tree_is_fetched_once_and_forgotten_with_the_snapshot(
     ours: Repository, peer: FakePeer, root: bytes
 ) -> None:
     assert completes(ours, peer)
@@ -101,7 +101,7 @@ def test_a_tree_comes_once_with_all_its_files_and_is_forgotten_with_its_name(
     assert ours.notes("past trees") == {}
 
 
-def test_what_was_cut_off_goes_on_where_it_was(
+def test_interrupted_tree_fetch_resumes(
     ours: Repository, peer: FakePeer, root: bytes
 ) -> None:
     assert not completes(ours, cut_off(peer, 2))
@@ -110,7 +110,7 @@ def test_what_was_cut_off_goes_on_where_it_was(
     assert is_whole(ours, root)
 
 
-def test_what_has_not_come_yet_is_no_damage_and_what_was_here_and_is_not_is(
+def test_verify_distinguishes_an_unfetched_tree_from_a_damaged_tree(
     ours: Repository, peer: FakePeer, root: bytes
 ) -> None:
     for answers in (0, 1, 1, 1, 99):
@@ -163,7 +163,7 @@ async def test_trees_are_fetched_in_the_background_once_a_peer_has_them(
 
 @pytest.mark.parametrize("is_gone", [True, False])
 @pytest.mark.parametrize("is_root", [True, False])
-def test_a_tree_that_was_whole_and_is_damaged_is_fetched_again(
+def test_damaged_snapshot_tree_is_fetched_again(
     ours: Repository, peer: FakePeer, root: bytes, *, is_gone: bool, is_root: bool
 ) -> None:
     assert completes(ours, peer)
@@ -184,7 +184,7 @@ def test_a_tree_that_was_whole_and_is_damaged_is_fetched_again(
 @pytest.mark.parametrize(
     "key", [b"..\0x", b"a\0..\0b", b"", b"a/b", b"a\0", b"\xff", b"a\0\0b", b"."]
 )
-def test_a_tree_whose_names_lead_out_of_a_folder_never_becomes_whole(
+def test_tree_with_invalid_paths_never_counts_as_complete(
     ours: Repository, theirs: Repository, peer: FakePeer, key: bytes
 ) -> None:
     entry = encode_entry(Entry((put(theirs, "/a", b"a"),)))
