@@ -43,7 +43,7 @@ def source(ours: Repository, *peers: FakePeer) -> ContentFetcher:
 # Chunks that are damaged or lost locally
 
 
-async def test_the_first_peer_that_holds_a_chunk_and_does_not_lie_gives_it(
+async def test_chunk_comes_from_the_first_peer_that_has_a_valid_copy(
     ours: Repository, theirs: Repository, peer: FakePeer, third: FakePeer
 ) -> None:
     damaged(ours)
@@ -56,7 +56,7 @@ async def test_the_first_peer_that_holds_a_chunk_and_does_not_lie_gives_it(
     assert peer.asked("/sync/chunks")[0].headers["x-aeorsync-chunks"] == "held"
 
 
-def test_a_reader_does_not_wait_for_a_silent_peer_and_not_for_ever(
+def test_read_skips_a_stalled_peer_and_times_out(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_module, "STALL_S", 0.01)
@@ -70,7 +70,7 @@ def test_a_reader_does_not_wait_for_a_silent_peer_and_not_for_ever(
     assert run(source(ours, peer, FakePeer(theirs)).fetch_chunks([NAME]))
 
 
-async def test_a_link_that_ends_while_another_peer_is_asked_for_files_is_passed_over(
+async def test_connection_closed_during_a_file_fetch_is_skipped(
     ours: Repository, theirs: Repository, peer: FakePeer, third: FakePeer
 ) -> None:
     content = put(theirs, "/a", b"precious").content
@@ -80,7 +80,7 @@ async def test_a_link_that_ends_while_another_peer_is_asked_for_files_is_passed_
     assert (left, peer.requests) == ([], [])
 
 
-async def test_what_was_found_damaged_is_brought_back_in_the_background_also_after_a_restart(
+async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
     theirs: Repository, peer: FakePeer, tmp_path: Path
 ) -> None:
     put(theirs, "/a", b"precious")
@@ -94,7 +94,7 @@ async def test_what_was_found_damaged_is_brought_back_in_the_background_also_aft
         assert files(ours) == {"/a": b"precious"}
 
 
-async def test_what_was_found_damaged_also_comes_over_a_line_that_is_too_slow_for_readers(
+async def test_background_repair_works_over_a_connection_too_slow_for_reads(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, seconds in {"STALL_S": 0.01, "TIMEOUT_S": 0.02, "PAUSE_S": 0.01}.items():
@@ -111,7 +111,7 @@ async def test_what_was_found_damaged_also_comes_over_a_line_that_is_too_slow_fo
     assert files(ours) == {"/a": b"precious"}
 
 
-async def test_what_nobody_has_is_asked_for_less_and_less_often_and_then_forgotten(
+async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
     peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_module, "PAUSE_S", 0.01)
@@ -158,7 +158,7 @@ async def borrowing(ours: Repository, lenders: list[Lender]) -> AsyncIterator[Co
     await borrower.close()
 
 
-async def test_what_came_before_a_connection_broke_is_read_and_the_next_node_gives_the_rest(
+async def test_chunks_from_a_broken_connection_are_used_and_the_next_peer_sends_the_rest(
     ours: Repository,
 ) -> None:
     first, second, *_ = BODIES
@@ -173,7 +173,7 @@ async def test_what_came_before_a_connection_broke_is_read_and_the_next_node_giv
     assert {one.id for one in ours.borrowed.chunks([first, second])} == {first, second}
 
 
-async def test_what_is_read_next_is_on_its_way_before_it_is_missed_and_no_more_than_that(
+async def test_read_ahead_prefetches_a_bounded_number_of_chunks(
     ours: Repository,
 ) -> None:
     lender, names = Lender(*BODIES), [*BODIES]
@@ -186,7 +186,7 @@ async def test_what_is_read_next_is_on_its_way_before_it_is_missed_and_no_more_t
         await until(lambda: lender.asked > asked)
 
 
-async def test_what_comes_damaged_is_borrowed_from_another_node(ours: Repository) -> None:
+async def test_damaged_borrowed_chunk_is_fetched_from_another_node(ours: Repository) -> None:
     name = next(iter(BODIES))
     async with borrowing(ours, [Lender(name, is_damaged=True), Lender(name)]) as borrower:
         assert await borrower.fetch_chunks([name])
@@ -196,7 +196,7 @@ async def test_what_comes_damaged_is_borrowed_from_another_node(ours: Repository
     assert (ours.plain_chunk(name), LOST.all(ours)) == (BODIES[name], {})
 
 
-async def test_what_was_damaged_here_stays_once_it_is_back_also_where_others_keep_the_rest(
+async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
     ours: Repository,
 ) -> None:
     lost, other, *_ = BODIES
