@@ -14,7 +14,7 @@ from tests.support.peer import FakePeer
 from tests.support.repositories import entry_at, files, get, pull, put
 
 
-def test_old_files_come_once_they_are_written_again(
+def test_old_files_are_pulled_once_they_are_rewritten(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/older", b"1")
@@ -32,7 +32,7 @@ def test_old_files_come_once_they_are_written_again(
     assert files(ours) == files(theirs)
 
 
-def test_what_is_here_already_is_kept_equal_whatever_its_age(
+def test_existing_files_stay_in_sync_regardless_of_age(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/edited", b"1")
@@ -49,7 +49,7 @@ def test_what_is_here_already_is_kept_equal_whatever_its_age(
         assert list(here.tombstones()) == list(there.tombstones())
 
 
-def test_who_skipped_files_does_not_claim_to_know_them(
+def test_skipped_files_are_not_added_to_the_version_vector(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     version = put(theirs, "/old", b"1")
@@ -58,7 +58,7 @@ def test_who_skipped_files_does_not_claim_to_know_them(
     assert get(ours, "/old") is None
 
 
-def test_an_older_version_that_came_another_way_is_replaced_by_a_repair(
+def test_repair_replaces_an_old_version_received_from_another_peer(
     ours: Repository, theirs: Repository, peer: FakePeer, third: FakePeer
 ) -> None:
     put(theirs, "/a", b"1")
@@ -72,7 +72,7 @@ def test_an_older_version_that_came_another_way_is_replaced_by_a_repair(
 
 
 @pytest.mark.parametrize("number", range(3))
-def test_whatever_happens_two_nodes_agree_on_every_path_that_both_know(
+def test_nodes_agree_on_every_shared_path_after_random_edits(
     ours: Repository, theirs: Repository, peer: FakePeer, number: int
 ) -> None:
     chance = Random(number)
