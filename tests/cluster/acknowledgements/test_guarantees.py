@@ -96,7 +96,7 @@ def cluster(ours: Repository) -> Cluster:
     return Cluster(ours)
 
 
-async def test_a_quorum_is_more_than_half_of_all_members_those_away_included(
+async def test_quorum_is_a_majority_of_all_members_including_offline_ones(
     cluster: Cluster,
 ) -> None:
     await cluster.begin(4, 2, 3)
@@ -111,7 +111,7 @@ async def test_a_quorum_is_more_than_half_of_all_members_those_away_included(
     assert await waiting == {1, 2, 3}
 
 
-async def test_too_few_reachable_nodes_refuse_a_write_before_it_is_made(
+async def test_write_is_rejected_up_front_if_too_few_nodes_are_reachable(
     ours: Repository, cluster: Cluster
 ) -> None:
     await cluster.begin(5, 2)
@@ -129,13 +129,13 @@ async def test_too_few_reachable_nodes_refuse_a_write_before_it_is_made(
     assert ours.head == before
 
 
-async def test_an_older_position_says_nothing_of_a_later_write(cluster: Cluster) -> None:
+async def test_older_acknowledgement_does_not_confirm_a_later_write(cluster: Cluster) -> None:
     await cluster.begin(3, 2)
     await cluster.tell(2, await cluster.write() - 1)
     assert await cluster.missing() == [2, 3]
 
 
-async def test_a_cursor_of_a_feed_that_this_database_never_had_proves_nothing(
+async def test_cursor_from_an_unknown_epoch_confirms_nothing(
     ours: Repository, cluster: Cluster
 ) -> None:
     await cluster.begin(3, 2)
@@ -156,7 +156,7 @@ async def test_members_that_only_a_peer_knows_count_too(cluster: Cluster) -> Non
     assert await cluster.missing("2 of 5 nodes hold") == [3, 4, 5]
 
 
-async def test_a_node_that_has_just_joined_counts_but_holds_nothing_yet(cluster: Cluster) -> None:
+async def test_newly_joined_node_counts_as_a_member_but_confirms_nothing(cluster: Cluster) -> None:
     await cluster.begin(3, 2, 3)
     await cluster.tell(2, await cluster.write("strong"))
     await cluster.tell(3, votes=False)
@@ -165,7 +165,7 @@ async def test_a_node_that_has_just_joined_counts_but_holds_nothing_yet(cluster:
 
 @pytest.mark.parametrize("is_in_url", [True, False])
 @pytest.mark.parametrize("commits", [False, True], ids=["its answer is kept", "it is no change"])
-async def test_a_repeated_write_waits_for_the_nodes_that_keep_its_bytes(
+async def test_retried_write_waits_for_the_nodes_that_store_its_content(
     ours: Repository, cluster: Cluster, *, is_in_url: bool, commits: bool
 ) -> None:
     for node in (2, 3):
@@ -205,7 +205,7 @@ async def test_a_node_does_not_vote_on_paths_that_its_filters_leave_out(cluster:
     assert await cluster.missing() == [3]
 
 
-async def test_nobody_takes_what_this_node_may_not_write_so_no_majority_can_hold_it(
+async def test_quorum_write_fails_on_a_path_this_node_may_not_write(
     ours: Repository, cluster: Cluster
 ) -> None:
     ours.policies.change(parse("/theirs"), {"writers": (2,)}).result(30)
@@ -216,7 +216,7 @@ async def test_nobody_takes_what_this_node_may_not_write_so_no_majority_can_hold
     assert await cluster.holders() == {1, 2}
 
 
-async def test_what_was_written_before_a_peer_changed_its_filters_does_not_count_for_it(
+async def test_peer_that_changed_its_filters_does_not_confirm_earlier_writes(
     cluster: Cluster,
 ) -> None:
     await cluster.begin(3, 2, 3)
@@ -224,7 +224,7 @@ async def test_what_was_written_before_a_peer_changed_its_filters_does_not_count
     assert await cluster.missing() == [2, 3]
 
 
-async def test_a_peer_with_other_filters_counts_for_later_readers_once_it_has_what_they_let_pass(
+async def test_peer_with_new_filters_counts_for_reads_once_it_has_caught_up(
     ours: Repository, cluster: Cluster
 ) -> None:
     await cluster.begin(2, 2)
@@ -237,7 +237,7 @@ async def test_a_peer_with_other_filters_counts_for_later_readers_once_it_has_wh
     await cluster.guarantees.wait_for_majority(parse("/photos/a"), SOON)
 
 
-async def test_what_a_peer_took_under_a_narrow_filter_of_ours_does_not_count_under_a_wider_one(
+async def test_acknowledgement_under_a_narrow_filter_is_void_under_a_wider_one(
     ours: Repository, cluster: Cluster
 ) -> None:
     put(ours, "/a", b"1")
@@ -254,7 +254,7 @@ async def test_what_a_peer_took_under_a_narrow_filter_of_ours_does_not_count_und
 # This node's votes and acknowledgements
 
 
-async def test_this_node_votes_when_it_has_everything_from_a_majority_of_the_others(
+async def test_node_votes_after_a_complete_pull_from_a_majority_of_the_others(
     ours: Repository, cluster: Cluster
 ) -> None:
     await cluster.begin(4, 2, 3)
@@ -268,7 +268,7 @@ async def test_this_node_votes_when_it_has_everything_from_a_majority_of_the_oth
 
 
 @pytest.mark.parametrize("size", [2, 3])
-async def test_nodes_whose_only_voter_was_removed_vote_once_they_have_all_of_each_other(
+async def test_nodes_whose_only_voter_was_removed_vote_after_syncing_with_all(
     cluster: Cluster, size: int
 ) -> None:
     await cluster.begin(size)
@@ -280,7 +280,7 @@ async def test_nodes_whose_only_voter_was_removed_vote_once_they_have_all_of_eac
     assert await vote.is_voting() is (size == 2)  # node 3 may be an unreachable voter
 
 
-async def test_what_was_taken_in_part_is_not_acknowledged(cluster: Cluster) -> None:
+async def test_partial_pull_is_not_acknowledged(cluster: Cluster) -> None:
     await cluster.begin(3)
     vote, link = cluster.guarantees.vote, LinkRecord(id=2, address="http://peer", node_id=2)
     assert (await vote.acknowledge_pull(link, Report(reached="cursor"))).cursor == "cursor"
@@ -289,7 +289,7 @@ async def test_what_was_taken_in_part_is_not_acknowledged(cluster: Cluster) -> N
     ).cursor is None
 
 
-async def test_a_peer_lags_since_the_change_it_lacks_or_at_least_since_this_node_started(
+async def test_lag_is_measured_from_the_missing_change_or_from_startup(
     ours: Repository,
 ) -> None:
     put(ours, "/before", b"1")
