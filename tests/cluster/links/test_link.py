@@ -40,7 +40,7 @@ def listings(peer: FakePeer) -> int:
     return sum(body.get("cursor") is None for body in peer.said("/sync/diff"))
 
 
-async def test_a_link_pulls_at_once_and_remembers_whom_it_met_and_when(
+async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", b"one")
@@ -63,7 +63,7 @@ async def test_a_link_pulls_at_once_and_remembers_whom_it_met_and_when(
 # Pull triggers
 
 
-async def test_each_root_is_pulled_and_one_that_comes_during_a_cycle_is_not_lost(
+async def test_root_change_during_a_cycle_is_not_lost(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with linked(ours, peer) as link:
@@ -79,7 +79,7 @@ async def test_each_root_is_pulled_and_one_that_comes_during_a_cycle_is_not_lost
         await until(lambda: len(files(ours)) == 9)
 
 
-async def test_a_peer_that_wakes_us_is_pulled_at_once_though_its_stream_is_silent(
+async def test_wake_request_triggers_a_pull_without_an_event(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with linked(ours, peer) as link:
@@ -174,7 +174,7 @@ async def test_push_only_link_pulls_nothing_and_fails_the_waiting_caller(
 @pytest.mark.parametrize(
     ("compression", "asked"), [("zstd", "zstd"), ("gzip", "gzip"), ("none", "identity")]
 )
-async def test_a_peer_is_asked_for_the_compression_that_was_agreed(
+async def test_peer_is_asked_for_the_configured_compression(
     ours: Repository, peer: FakePeer, compression: str, asked: str
 ) -> None:
     put(peer.repository, "/a", bytes(50_000))
@@ -184,7 +184,7 @@ async def test_a_peer_is_asked_for_the_compression_that_was_agreed(
     assert [one.headers["accept-encoding"] for one in first] == [asked, asked, "identity"]
 
 
-async def test_a_limit_slows_chunks_down_and_probes_not_at_all(
+async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/a", noise(150_000))
@@ -205,7 +205,7 @@ async def test_a_limit_slows_chunks_down_and_probes_not_at_all(
 # Partial cycles
 
 
-async def test_a_record_that_was_not_taken_is_asked_for_again_though_files_wait_for_a_request(
+async def test_failed_system_record_is_retried_even_with_auto_sync_off(
     ours: Repository, peer: FakePeer
 ) -> None:
     Revocations(peer.repository).add([7])
@@ -327,7 +327,7 @@ class Calling(FakePeer):
     woken: Callable[[], None] = staticmethod(lambda: None)
 
 
-async def test_two_nodes_that_both_fail_do_not_talk_each_other_out_of_waiting(
+async def test_two_failing_nodes_do_not_cancel_each_others_backoff(
     ours: Repository, theirs: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
@@ -342,7 +342,7 @@ async def test_two_nodes_that_both_fail_do_not_talk_each_other_out_of_waiting(
     assert all(side.count("/sync/diff") <= 6 + time.monotonic() - began for side in sides)
 
 
-async def test_calls_of_the_peer_shorten_a_pause_to_its_floor_and_not_the_next(
+async def test_wake_request_shortens_only_the_current_backoff_to_the_minimum(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
@@ -379,7 +379,7 @@ async def test_only_a_user_or_a_successful_cycle_resets_the_backoff(
         assert pauses[0] == 1
 
 
-async def test_after_a_failure_the_peer_is_greeted_once_a_cycle_went_well(
+async def test_peer_is_woken_after_the_first_successful_cycle_following_a_failure(
     ours: Repository, peer: FakePeer
 ) -> None:
     peer.status["/sync/diff"] = (500, b"{}")
@@ -396,7 +396,7 @@ async def test_after_a_failure_the_peer_is_greeted_once_a_cycle_went_well(
 
 
 @pytest.mark.parametrize("shows_tree", [True, False], ids=["in the trees", "in a listing"])
-async def test_what_a_feed_hides_is_found_once_nothing_moves(
+async def test_change_missing_from_the_feed_is_found_once_the_peer_is_idle(
     ours: Repository, peer: FakePeer, *, shows_tree: bool
 ) -> None:
     put(peer.repository, "/hidden", b"one")
@@ -411,7 +411,7 @@ async def test_what_a_feed_hides_is_found_once_nothing_moves(
     assert not shows_tree or 2 <= peer.count("/sync/nodes") <= 3
 
 
-async def test_a_peer_that_does_not_take_from_us_is_asked_to_and_then_left_alone(
+async def test_peer_that_is_behind_is_asked_to_repair_only_once(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(peer.repository, "/theirs", b"one")
