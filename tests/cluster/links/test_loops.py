@@ -56,7 +56,7 @@ async def pulled(ours: Repository, peer: FakePeer, path: str) -> None:
     await arrived(ours, path)
 
 
-async def test_what_is_here_and_what_comes_is_pushed_at_once(
+async def test_existing_and_new_files_are_pushed_immediately(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/before", b"1")
@@ -68,7 +68,7 @@ async def test_what_is_here_and_what_comes_is_pushed_at_once(
         assert (link.peer_state().push_error, peer.asked("/sync/diff")) == (None, [])
 
 
-async def test_a_peer_that_pulls_by_itself_is_asked_now_and_then_and_sent_nothing(
+async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     peer.stance, began = PushPolicy(is_linked=True), time.monotonic()
@@ -86,7 +86,7 @@ async def test_a_peer_that_pulls_by_itself_is_asked_now_and_then_and_sent_nothin
         assert len(files(theirs)) == 20
 
 
-async def test_a_peer_that_has_just_pulled_is_not_asked_whether_it_does(
+async def test_peer_that_pulled_recently_gets_no_offer(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     async with pushing(ours, peer, interval=0.3) as link:
@@ -132,7 +132,7 @@ async def test_a_link_that_only_pulls_never_pushes(ours: Repository, peer: FakeP
         assert peer.asked("/sync/offer") == []
 
 
-async def test_who_waits_for_a_push_is_answered_though_the_link_ends_right_after_it(
+async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pushed, heard = PushReport(taken=Taken(None)), asyncio.Event()
@@ -153,7 +153,7 @@ async def test_who_waits_for_a_push_is_answered_though_the_link_ends_right_after
     assert waiting.result() == pushed
 
 
-async def test_who_waits_for_a_push_gets_a_whole_one_or_the_reason(
+async def test_caller_waiting_for_a_push_gets_the_report_or_the_error(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     peer.stance = PushPolicy(is_linked=True)
@@ -200,7 +200,7 @@ async def test_new_changes_do_not_shorten_the_backoff_after_a_failure(
         assert peer.count("/sync/offer") == 1
 
 
-async def test_what_the_peer_refuses_is_offered_again_only_when_it_is_due(
+async def test_rejected_entry_is_offered_again_only_when_the_retry_is_due(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(theirs, "is_too_far_ahead", lambda entry: entry.versions[0].n >> 32 == 1)
@@ -220,7 +220,7 @@ async def test_what_the_peer_refuses_is_offered_again_only_when_it_is_due(
 # Repairs
 
 
-async def test_a_repair_runs_when_a_peer_asks_and_does_not_ask_back(
+async def test_repair_requested_by_a_peer_does_not_request_one_back(
     ours: Repository, peer: FakePeer
 ) -> None:
     put(ours, "/ours", b"x")
@@ -258,7 +258,7 @@ async def test_caller_waiting_for_a_repair_fails_when_the_link_is_lost(
 
 
 @pytest.mark.parametrize("fails", [False, True], ids=["doubt that stays", "failures"])
-async def test_repairs_that_settle_nothing_come_ever_less_often(
+async def test_unsuccessful_repairs_back_off(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch, *, fails: bool
 ) -> None:
     monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.01)
@@ -281,7 +281,7 @@ async def test_repairs_that_settle_nothing_come_ever_less_often(
     assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
 
 
-async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(
+async def test_routine_repairs_do_not_delay_a_repair_after_a_mismatch(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loops, "ROUTINE_S", 0.001)
@@ -296,7 +296,7 @@ async def test_repairs_of_a_healthy_link_do_not_put_off_the_one_that_is_needed(
         await arrived(ours, "/a")
 
 
-async def test_trees_are_compared_now_and_then_but_behind_a_filter_only_on_request(
+async def test_repair_runs_periodically_but_only_on_request_with_a_filter(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(loops, "ROUTINE_S", 0.005)
