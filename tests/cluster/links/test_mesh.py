@@ -56,7 +56,7 @@ async def has_links(member: Member, meshed: dict[int, bool]) -> None:
     )
 
 
-async def test_a_member_that_was_never_named_is_linked_once_this_node_has_its_files(
+async def test_unconfigured_member_is_connected_after_the_initial_sync(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     put(peer.repository, "/a", b"1")
@@ -80,7 +80,7 @@ async def test_a_member_that_was_never_named_is_linked_once_this_node_has_its_fi
     [{"topology": Topology.EXPLICIT}, {"topology": Topology.JOINING}, {"limited": (2,)}, None],
     ids=["explicit", "joining", "behind a filter", "of the first release"],
 )
-async def test_who_wants_no_mesh_is_not_linked(
+async def test_node_outside_the_mesh_is_not_connected(
     ours: Repository, third: FakePeer, network: Network, facts: dict[str, object] | None
 ) -> None:
     if facts is not None:
@@ -113,7 +113,7 @@ async def test_link_removed_by_a_user_is_not_recreated_until_a_user_adds_it(
         await has_links(member, {2: False, 3: True})
 
 
-async def test_links_of_the_mesh_go_when_a_filter_divides_it_and_others_stay(
+async def test_filter_that_splits_the_mesh_removes_only_automatic_connections(
     ours: Repository, network: Network
 ) -> None:
     say(ours, 3, addresses=(C,))
@@ -140,7 +140,7 @@ async def test_a_filter_divides_the_mesh_also_after_its_link_was_removed(
 
 
 @pytest.mark.parametrize("between", ["nothing", "a filter", "a removed link"])
-async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
+async def test_star_reconnects_after_hub_removal_unless_deliberately_split(
     network: Network, between: str
 ) -> None:
     with closing(memory_repository(node=5)) as network.ours:
@@ -158,7 +158,7 @@ async def test_the_rest_of_a_star_meets_again_unless_somebody_has_divided_it(
 
 
 @pytest.mark.parametrize("between", ["a filter", "a filter to an old node", "a removed link"])
-async def test_who_is_to_have_no_link_gets_none_by_taking_the_address_of_a_peer(
+async def test_excluded_node_gets_no_connection_by_taking_the_address_of_a_peer(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network, between: str
 ) -> None:
     if between == "a filter to an old node":  # an old node publishes no facts
@@ -175,7 +175,7 @@ async def test_who_is_to_have_no_link_gets_none_by_taking_the_address_of_a_peer(
         assert [one.node_id for one in member.peers()] == [2]
 
 
-async def test_a_link_of_the_mesh_comes_back_when_the_other_end_lifts_its_filter(
+async def test_mesh_connection_returns_when_the_peer_removes_its_filter(
     ours: Repository, third: FakePeer, network: Network
 ) -> None:
     say(ours, 2)
