@@ -29,7 +29,7 @@ def is_at(member: Member, node_id: int, address: str) -> bool:
     return [(peer.address, peer.state) for peer in peers] == [(address, "active")]
 
 
-async def test_a_node_that_is_named_by_another_address_is_linked_there_with_all_that_was_said(
+async def test_peer_added_under_a_new_address_keeps_its_settings_and_cursor(
     peer: FakePeer, network: Network
 ) -> None:
     put(peer.repository, "/a", b"1")
@@ -46,7 +46,7 @@ async def test_a_node_that_is_named_by_another_address_is_linked_there_with_all_
         assert is_at(member, 2, NEW)
 
 
-async def test_an_address_that_was_named_before_anybody_answered_belongs_to_who_answers(
+async def test_address_added_while_offline_merges_with_the_peer_that_responds(
     ours: Repository, peer: FakePeer, network: Network
 ) -> None:
     async with network.member() as member:
@@ -61,7 +61,7 @@ async def test_an_address_that_was_named_before_anybody_answered_belongs_to_who_
     assert [link.address for link in LinkStore(ours).links()] == [NEW]
 
 
-async def test_two_nodes_that_swap_their_addresses_are_followed_each_with_its_own(
+async def test_peers_that_swap_addresses_keep_their_own_settings(
     peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     async with network.member() as member:
@@ -76,7 +76,7 @@ async def test_two_nodes_that_swap_their_addresses_are_followed_each_with_its_ow
     assert {tuple(body["paths"]) for body in third.said("/sync/diff")} == {("/c/**",)}
 
 
-async def test_a_member_at_the_address_of_another_gets_a_link_of_its_own(
+async def test_member_at_the_address_of_another_gets_its_own_connection(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     put(third.repository, "/all", b"1")
@@ -95,7 +95,7 @@ async def test_a_member_at_the_address_of_another_gets_a_link_of_its_own(
         assert to(member, 2).sync_paths == ("/b/**",)
 
 
-async def test_a_stranger_at_the_address_of_a_peer_is_told_and_given_nothing(
+async def test_unknown_node_at_a_peer_address_exchanges_no_data(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     put(third.repository, "/theirs", b"1")
@@ -121,7 +121,7 @@ async def test_unknown_address_of_a_node_is_requested_from_other_peers(
         await until(lambda: is_at(member, 2, NEW))
 
 
-async def test_nobody_is_followed_from_https_to_http(peer: FakePeer, network: Network) -> None:
+async def test_peer_is_not_followed_from_https_to_http(peer: FakePeer, network: Network) -> None:
     network.peers = {"https://b": peer}
     async with network.member("https://b") as member:
         network.peers = {NEW: peer}
@@ -136,7 +136,7 @@ async def test_nobody_is_followed_from_https_to_http(peer: FakePeer, network: Ne
         assert peer.said("/sync/diff")[0]["cursor"]
 
 
-async def test_a_node_whose_address_another_one_took_is_given_up_after_a_day_unless_it_has_terms(
+async def test_displaced_peer_is_dropped_after_a_day_unless_it_has_settings(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     clock = FakeClock()
@@ -154,7 +154,7 @@ async def test_a_node_whose_address_another_one_took_is_given_up_after_a_day_unl
         await until(lambda: [one.node_id for one in member.peers()] == [4, 3])
 
 
-async def test_an_address_where_this_node_or_another_peer_answers_is_refused_for_a_link(
+async def test_address_of_this_node_or_of_another_peer_is_rejected(
     ours: Repository, peer: FakePeer, third: FakePeer, network: Network
 ) -> None:
     network.peers |= {"http://c:2": third, "http://mirror:1": FakePeer(ours)}
