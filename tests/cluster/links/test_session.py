@@ -46,7 +46,7 @@ async def beat(peer: FakePeer) -> None:
         *(({"t1": one, "t2": one}, "impossible time") for one in (0, -1, 10**400)),
     ],
 )
-async def test_an_impossible_answer_to_a_probe_is_refused_with_a_reason(
+async def test_invalid_clock_probe_response_is_rejected_with_a_reason(
     ours: Repository, peer: FakePeer, told: dict[str, int], reason: str
 ) -> None:
     sound = {"t0": 1, "t1": NOW, "t2": NOW, "node_id": 2, "database": 1}
@@ -58,7 +58,7 @@ async def test_an_impossible_answer_to_a_probe_is_refused_with_a_reason(
 
 
 @pytest.mark.parametrize("fault", ["stream ends", "other node", "other database", "refused"])
-async def test_a_link_that_breaks_begins_again_with_a_honeymoon(
+async def test_broken_connection_restarts_with_a_honeymoon(
     ours: Repository, peer: FakePeer, fault: str
 ) -> None:
     async with linked(ours, peer) as link:
@@ -93,7 +93,7 @@ async def test_a_link_stays_up_while_its_event_stream_is_replaced(
         assert status(link).total_failures == 0
 
 
-def test_an_event_stream_is_replaced_before_the_token_that_opened_it_ends() -> None:
+def test_event_stream_is_replaced_before_its_token_expires() -> None:
     assert session.EVENTS_S + connection.TOKEN_REUSE_S < PEER_TOKEN_SECONDS
 
 
@@ -115,7 +115,7 @@ async def test_no_data_moves_before_the_clocks_agree(ours: Repository, peer: Fak
         assert link.is_active
 
 
-async def test_a_clock_that_goes_off_stops_the_data_and_one_that_comes_back_lets_it_flow(
+async def test_clock_skew_pauses_sync_until_the_clock_is_corrected(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with linked(ours, peer) as link:
@@ -153,7 +153,7 @@ async def test_failed_probe_extends_the_honeymoon_and_is_reported(
         assert status(link).total_failures == 0
 
 
-async def test_an_uneven_way_keeps_a_link_in_its_honeymoon(
+async def test_high_jitter_keeps_a_connection_in_its_honeymoon(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aeorsync.core.replication.peer_state.MAX_JITTER_MS", -1)
@@ -165,7 +165,7 @@ async def test_an_uneven_way_keeps_a_link_in_its_honeymoon(
         await until(lambda: link.is_active)
 
 
-async def test_heartbeats_compare_the_clocks_again_and_three_failures_send_the_link_back(
+async def test_heartbeats_probe_the_clock_and_three_failures_deactivate_the_peer(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with linked(ours, peer) as link:
@@ -184,7 +184,7 @@ async def test_heartbeats_compare_the_clocks_again_and_three_failures_send_the_l
 
 
 @pytest.mark.parametrize("end", ["the link breaks", "the clock is right"])
-async def test_force_overrules_the_clock_for_a_while_and_says_so(
+async def test_force_overrides_clock_skew_temporarily_and_is_reported(
     ours: Repository, peer: FakePeer, end: str
 ) -> None:
     peer.clock_ms = wrong = lambda: NOW + 3_600_000
@@ -210,7 +210,7 @@ async def test_force_overrules_the_clock_for_a_while_and_says_so(
         await until(lambda: link.status.state is LinkState.HONEYMOON)
 
 
-async def test_force_on_a_peer_whose_clock_is_right_overrules_nothing(
+async def test_force_is_not_reported_when_the_peer_clock_is_correct(
     ours: Repository, peer: FakePeer
 ) -> None:
     async with linked(ours, peer) as link:
@@ -219,7 +219,7 @@ async def test_force_on_a_peer_whose_clock_is_right_overrules_nothing(
         assert not link.peer_state().forced
 
 
-async def test_a_clock_that_goes_as_expected_is_compared_less_often(
+async def test_stable_clock_is_probed_less_often(
     ours: Repository, peer: FakePeer
 ) -> None:
     async def probes(beats: int) -> int:
@@ -247,7 +247,7 @@ async def test_a_clock_that_goes_as_expected_is_compared_less_often(
 # Cycle reports sent to the peer
 
 
-async def test_the_cycles_of_a_burst_share_a_request_and_those_without_changes_make_none(
+async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "NOTES_PAUSE_S", 0.5)
@@ -301,7 +301,7 @@ def same_as(ours: Repository) -> RootMoved:
     return RootMoved(ours.head.root.hex(), 1, via=(2,), graves_hash=ours.head.graves.hex())
 
 
-async def test_what_the_writer_brings_is_not_pulled_from_others(
+async def test_change_delivered_by_its_writer_is_not_pulled_from_other_peers(
     ours: Repository, third: FakePeer, network: Network
 ) -> None:
     async with meshed(network, 0.2):
@@ -316,7 +316,7 @@ async def test_what_the_writer_brings_is_not_pulled_from_others(
         assert third.count("/sync/diff") == 0
 
 
-async def test_what_the_writer_does_not_bring_is_pulled_once(
+async def test_change_not_delivered_by_its_writer_is_pulled_once(
     third: FakePeer, network: Network
 ) -> None:
     async with meshed(network, 0.2):
@@ -344,7 +344,7 @@ async def test_change_from_an_indirect_source_is_pulled_immediately(
         await until(lambda: third.count("/sync/diff") > 1)
 
 
-async def test_a_connection_that_has_ended_has_no_news(third: FakePeer, network: Network) -> None:
+async def test_closed_connection_reports_no_changes(third: FakePeer, network: Network) -> None:
     async with meshed(network, 0.1) as member:
         link = member.links.by_node_id(3)
         third.tell(data=UNKNOWN)
