@@ -31,7 +31,7 @@ def active() -> LinkStatus:
     return status
 
 
-def test_a_peer_that_pushes_keeps_us_in_step_until_it_falls_silent() -> None:
+def test_pushing_peer_counts_as_in_sync_until_it_goes_silent() -> None:
     wall = FakeClock()
     status = LinkStatus(wall, is_paused=False)
     assert status.to_peer_state(RECORD).behind_since is not None
@@ -74,7 +74,7 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
 
 
 @pytest.mark.usefixtures("short_pauses")
-async def test_a_link_knows_since_when_it_is_behind(ours: Repository, peer: FakePeer) -> None:
+async def test_connection_reports_since_when_it_is_behind(ours: Repository, peer: FakePeer) -> None:
     async with linked(ours, peer) as link:
         assert link.peer_state().behind_since is not None
         await settled(link, peer)
@@ -129,7 +129,7 @@ def run(loop: Loop, work: Coroutine[Any, Any, None]) -> None:
 
 
 @pytest.mark.parametrize("stops_monotonic_clock", [False, True])
-def test_who_was_suspended_suspects_nobody(stops_monotonic_clock: bool) -> None:  # noqa: FBT001
+def test_resuming_from_suspend_does_not_mark_peers_as_suspected(stops_monotonic_clock: bool) -> None:  # noqa: FBT001
     loop = Loop()
 
     async def main() -> None:
@@ -149,7 +149,7 @@ def test_who_was_suspended_suspects_nobody(stops_monotonic_clock: bool) -> None:
     run(loop, main())
 
 
-def test_a_peer_that_cannot_be_reached_is_there_while_it_calls() -> None:
+def test_unreachable_peer_counts_as_active_while_it_sends_requests() -> None:
     async def main() -> None:
         link = Watched()
         await link.hear(20)
