@@ -68,14 +68,14 @@ def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[Returning]:
         yield made
 
 
-async def test_who_ran_within_the_retention_or_is_alone_asks_nobody(node: Returning) -> None:
+async def test_no_check_is_needed_within_the_retention_or_without_peers(node: Returning) -> None:
     assert (await node.start(after_days=29)).may_sync
     book = LinkStore(node.repository)
     book.remove(book.links()[0])
     assert (await node.start()).may_sync
 
 
-async def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
+async def test_correcting_a_clock_that_was_years_behind_unblocks_sync(
     node: Returning,
 ) -> None:
     node.clock.ahead = -3 * 365 * DAY_S * 1000
@@ -87,7 +87,7 @@ async def test_a_clock_that_was_years_behind_at_the_start_keeps_nobody_waiting(
     assert away.pending_check() is None
 
 
-async def test_who_began_with_the_clock_of_long_ago_asks_when_it_is_set(node: Returning) -> None:
+async def test_check_starts_when_an_outdated_clock_is_corrected(node: Returning) -> None:
     node.clock.ahead = then = -40 * DAY_S * 1000
     away = await node.start()
     await away.require_may_sync()
@@ -102,7 +102,7 @@ async def test_who_began_with_the_clock_of_long_ago_asks_when_it_is_set(node: Re
         await away.require_may_sync()
 
 
-async def test_one_that_would_know_is_believed(node: Returning) -> None:
+async def test_one_reliable_peer_completes_the_check(node: Returning) -> None:
     away = await node.start()
     with pytest.raises(AwayError):
         await away.require_may_sync()
@@ -114,7 +114,7 @@ async def test_one_that_would_know_is_believed(node: Returning) -> None:
 @pytest.mark.parametrize(
     ("second", "later_s"), [(9, 0), (8, RELIABLE_PEER_WAIT_S)], ids=["all", "patience"]
 )
-async def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
+async def test_unreliable_peer_suffices_if_no_reliable_peer_responds(
     node: Returning, second: int, later_s: float
 ) -> None:
     away = await node.start()
@@ -125,7 +125,7 @@ async def test_one_that_may_lack_the_same_counts_when_no_better_one_shows_up(
     assert away.may_sync
 
 
-async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
+async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) -> None:
     away = await node.start()
     with pytest.raises(AwayError):
         await node.hear(8, UNSURE)
@@ -140,7 +140,7 @@ async def test_a_better_one_that_comes_second_is_heard(node: Returning) -> None:
         await away.decide(deletes=True)
 
 
-async def test_what_one_peer_has_forgotten_counts_when_two_answer_at_once(node: Returning) -> None:
+async def test_missed_deletion_counts_when_two_peers_respond_concurrently(node: Returning) -> None:
     def delete(_: object) -> int:
         wait_until(lambda: away._found)  # the first check is still running when the second ends
         return 0
@@ -152,7 +152,7 @@ async def test_what_one_peer_has_forgotten_counts_when_two_answer_at_once(node: 
     assert ([type(end) for end in ends], away.may_sync) == ([AwayError, AwayError], False)
 
 
-async def test_another_start_settles_nothing(node: Returning) -> None:
+async def test_restart_does_not_clear_a_pending_decision(node: Returning) -> None:
     await node.start()
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
@@ -163,7 +163,7 @@ async def test_another_start_settles_nothing(node: Returning) -> None:
     assert (await node.start(after_days=0)).may_sync
 
 
-async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Returning) -> None:
+async def test_deleting_is_refused_until_a_peer_has_responded(node: Returning) -> None:
     away = await node.start()
     with pytest.raises(ConflictError, match="no other node"):
         await away.decide(deletes=True)
@@ -174,7 +174,7 @@ async def test_while_nobody_has_answered_there_is_nothing_to_delete(node: Return
     await node.hear(8, node.forgotten())
 
 
-async def test_who_joins_with_files_cannot_skip_the_comparison(node: Returning) -> None:
+async def test_node_that_joins_with_files_cannot_skip_the_comparison(node: Returning) -> None:
     APART.write(node.repository, value=True)
     away = await node.start(after_days=0)
     with pytest.raises(ConflictError, match="aeorsync leave"):
@@ -190,7 +190,7 @@ async def ran_alone(node: Returning) -> Absence:
     return away
 
 
-async def test_an_old_copy_that_ran_alone_for_long_asks_whom_it_meets(node: Returning) -> None:
+async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(node: Returning) -> None:
     away = await ran_alone(node)
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
@@ -198,7 +198,7 @@ async def test_an_old_copy_that_ran_alone_for_long_asks_whom_it_meets(node: Retu
 
 
 @pytest.mark.parametrize("is_reached", [True, False])
-async def test_who_ran_alone_for_long_lets_a_node_wait_until_it_has_asked_or_cannot(
+async def test_node_that_ran_alone_blocks_peers_until_its_check_ends_or_times_out(
     node: Returning, *, is_reached: bool
 ) -> None:
     away = await ran_alone(node)
@@ -219,7 +219,7 @@ def old_key(node: Returning) -> str:
     return path
 
 
-async def test_records_of_the_system_stay_deleted_and_nobody_is_asked(node: Returning) -> None:
+async def test_missed_deletions_of_system_records_apply_without_confirmation(node: Returning) -> None:
     path = old_key(node)
     away = await node.start()
     await node.hear(8, node.forgotten(path))
