@@ -42,7 +42,7 @@ def welcome(key: str = KEY.to_text(), node_id: int = 5) -> httpx.Response:
     return answer(200, msgspec.json.encode(JoinReply(key, node_id, 7)))
 
 
-def test_a_key_is_traded_for_a_token_and_the_token_for_the_clusters_key() -> None:
+def test_api_key_is_exchanged_for_a_token_and_then_for_the_signing_key() -> None:
     cluster = Cluster(token=answer(200, b'{"token":"t"}'), join=welcome())
     result = run(join("http://A:6830/", API_KEY, US, cluster.dial))
     assert (result.signing_key, result.responding_node_id) == (KEY, 5)
@@ -55,7 +55,7 @@ def test_a_key_is_traded_for_a_token_and_the_token_for_the_clusters_key() -> Non
     assert msgspec.json.decode(asked.content) == body
 
 
-def test_a_token_is_used_as_it_is_and_who_knows_no_clock_probe_is_an_aeordb_node() -> None:
+def test_token_is_used_directly_and_a_missing_clock_route_means_aeordb() -> None:
     ours, theirs = Cluster(join=welcome()), Cluster(join=welcome(), clock=answer(404))
     assert not run(join("http://a", "e.y.J", US, ours.dial)).is_foreign
     assert ours.requests[0].headers["Authorization"] == "Bearer e.y.J"
@@ -63,7 +63,7 @@ def test_a_token_is_used_as_it_is_and_who_knows_no_clock_probe_is_an_aeordb_node
 
 
 @pytest.mark.parametrize("secret", ["pässword", "a\r\nb: c", "\ud800"])
-def test_a_password_that_can_be_no_key_is_not_sent(secret: str) -> None:
+def test_secret_that_is_not_a_valid_api_key_is_not_sent(secret: str) -> None:
     cluster = Cluster(join=welcome())
     with pytest.raises(StartupError, match="is not an API key") as caught:
         run(join("http://a", secret, US, cluster.dial))
@@ -85,7 +85,7 @@ def test_a_password_that_can_be_no_key_is_not_sent(secret: str) -> None:
         ("join", welcome(node_id=7), REFUSED, "this node itself"),
     ],
 )
-def test_a_join_that_fails_says_why_in_one_line(
+def test_failed_join_reports_the_reason_in_one_line(
     step: str, reply: httpx.Response | Exception, code: int, text: str
 ) -> None:
     cluster = Cluster(**{"token": answer(200, b'{"token":"t"}'), step: reply})
@@ -96,7 +96,7 @@ def test_a_join_that_fails_says_why_in_one_line(
     assert API_KEY not in caught.value.message
 
 
-def test_an_address_that_is_none_cannot_be_joined() -> None:
+def test_invalid_address_cannot_be_joined() -> None:
     with pytest.raises(StartupError) as caught:
         run(join("nodeA:6830", API_KEY, US, Cluster().dial))
     assert caught.value.exit_code == REFUSED
