@@ -42,7 +42,7 @@ async def test_a_node_that_left_votes_alone_and_has_nothing_to_decide(folder: Da
         assert (alone.pending_check(), JOINING.read(repository)) == (None, None)
 
 
-def test_who_is_cut_short_while_leaving_cannot_be_linked_again(folder: DataFolder) -> None:
+def test_interrupted_leave_has_already_replaced_the_signing_key(folder: DataFolder) -> None:
     with closing(open_repository(folder, 7)) as repository:
         old = load_or_create_key(folder, repository)
         with patch.object(repository, "commit", side_effect=SystemExit), pytest.raises(SystemExit):
@@ -50,7 +50,7 @@ def test_who_is_cut_short_while_leaving_cannot_be_linked_again(folder: DataFolde
         assert folder.kept_key().fingerprint != old.fingerprint
 
 
-def test_who_leaves_is_another_node_that_may_write_where_it_could(folder: DataFolder) -> None:
+def test_node_that_left_gets_a_new_id_and_keeps_its_write_rights(folder: DataFolder) -> None:
     with closing(open_repository(folder, 7)) as repository:
         put(repository, "/photos/a", b"one")
         repository.policies.change(parse("/photos"), {"writers": (7,)}).result()
@@ -81,7 +81,7 @@ def repository() -> Iterator[Repository]:
         one.close()
 
 
-def test_the_last_writer_leaves_a_folder_that_nobody_may_change(repository: Repository) -> None:
+def test_removing_the_last_writer_reports_the_folder_as_unwritable(repository: Repository) -> None:
     policies = repository.policies
     policies.change(parse("/open"), {"writers": ()}).result()
     policies.change(parse("/shared"), {"writers": (7, 8)}).result()
