@@ -33,7 +33,7 @@ async def written(cluster: Cluster, *paths: str) -> None:
 
 
 @pytest.mark.parametrize("terms", [ONLY_A, {"excludes": ("/b",)}, {"start_time": 1}])
-async def test_deletions_are_forgotten_and_stay_so_when_it_takes_all(
+async def test_tombstones_expire_and_files_stay_deleted_when_filters_are_removed(
     cluster: Cluster, terms: dict[str, Any]
 ) -> None:
     a, b, part = nodes(cluster, 3)
@@ -51,7 +51,7 @@ async def test_deletions_are_forgotten_and_stay_so_when_it_takes_all(
     assert not any(node.entries() for node in cluster.nodes)
 
 
-async def test_a_deletion_waits_for_a_member_that_has_the_file_outside_its_filters(
+async def test_tombstone_is_kept_while_a_member_has_the_file_outside_its_filters(
     cluster: Cluster,
 ) -> None:
     a, part = nodes(cluster, 2)
@@ -79,7 +79,7 @@ async def rounds_without_giving(cluster: Cluster, whole: Sim, part: Sim, *paths:
         cluster.tend(whole)
 
 
-async def test_a_file_that_two_such_members_pass_on_between_their_answers_does_not_come_back(
+async def test_file_passed_between_filtered_members_during_a_poll_stays_deleted(
     cluster: Cluster,
 ) -> None:
     a, one, other = nodes(cluster, 3)
@@ -97,7 +97,7 @@ async def test_a_file_that_two_such_members_pass_on_between_their_answers_does_n
     assert (graves(a), list(one.live())) == ({"/b"}, [b"b"])
 
 
-async def test_a_member_does_not_answer_while_files_are_on_their_way(cluster: Cluster) -> None:
+async def test_member_does_not_answer_a_poll_during_transfers(cluster: Cluster) -> None:
     a, part = nodes(cluster, 2)
     cluster.narrow(part, **ONLY_A)
     await written(cluster, "/b")
@@ -109,7 +109,7 @@ async def test_a_member_does_not_answer_while_files_are_on_their_way(cluster: Cl
     assert graves(a) == set()
 
 
-async def test_a_member_that_could_not_find_out_after_a_restore_is_waited_for(
+async def test_tombstone_waits_for_a_member_that_could_not_check_after_a_restore(
     cluster: Cluster,
 ) -> None:
     a, part = nodes(cluster, 2)
@@ -119,7 +119,7 @@ async def test_a_member_that_could_not_find_out_after_a_restore_is_waited_for(
     assert graves(a) == {"/a"}
 
 
-async def test_one_whom_only_such_a_member_knows_is_waited_for(cluster: Cluster) -> None:
+async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(cluster: Cluster) -> None:
     a, part, stranger = nodes(cluster, 3)
     cluster.narrow(part, **ONLY_A)
     cluster.write(a, "/a", 1)
@@ -131,7 +131,7 @@ async def test_one_whom_only_such_a_member_knows_is_waited_for(cluster: Cluster)
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x91" * 5000, b"\x93\x02\xc4\x00\x91\x01"])
-async def test_records_that_make_no_sense_are_no_questions_and_no_answers(
+async def test_malformed_poll_records_are_ignored(
     cluster: Cluster, data: bytes
 ) -> None:
     a, other = nodes(cluster, 2)
@@ -168,7 +168,7 @@ STEPS = st.lists(
 
 @given(STEPS)
 @settings(max_examples=4, phases=[Phase.generate])
-def test_however_filters_change_nothing_deleted_comes_back(steps: list[tuple[Any, ...]]) -> None:
+def test_no_filter_change_resurrects_a_deleted_file(steps: list[tuple[Any, ...]]) -> None:
     async def story(cluster: Cluster) -> None:
         cluster.narrow(cluster.nodes[1], **ONLY_A)
         await written(cluster, *PATHS)
