@@ -40,7 +40,7 @@ def test_node_may_restart_any_number_of_times() -> None:
     assert not any(runs.refused(call // 3, after_s=100) for call in range(3, 900))
 
 
-def test_of_two_that_live_the_one_that_was_started_later_is_refused() -> None:
+def test_later_of_two_concurrent_runs_is_rejected() -> None:
     runs = Runs()
     assert runs.refused(1, 2) == []
     assert runs.refused(1, 2, 1, after_s=TWIN_S + 1) == [2]
@@ -82,7 +82,7 @@ async def after(repository: Repository, *heard: AeorError) -> RejectionState:
 
 
 @pytest.mark.parametrize("kind", [RemovedError, TwinError, RevokedError])
-async def test_who_is_refused_for_good_takes_no_changes_and_who_is_cut_off_does(
+async def test_rejected_node_refuses_writes_but_a_disconnected_node_accepts_them(
     ours: Repository, kind: type[AeorError]
 ) -> None:
     away = UnavailableError("http://8 does not answer")
@@ -102,7 +102,7 @@ async def test_removal_is_permanent_and_other_rejections_last_until_the_peer_acc
     assert "removed" in (await after(ours)).reason
 
 
-async def test_the_record_of_the_cluster_is_enough(ours: Repository) -> None:
+async def test_replicated_membership_record_is_enough_to_detect_removal(ours: Repository) -> None:
     Members(ours).write((1, 8))
     Members(ours).remove(1)
     assert "removed" in (await after(ours)).reason
@@ -117,7 +117,7 @@ async def test_another_process_of_the_same_store_learns_of_a_removal(
     assert other.reason == caretaker.reason
 
 
-async def test_a_new_key_gets_in_though_the_old_one_was_revoked_under_a_clock_that_ran_ahead(
+async def test_new_certificate_is_accepted_after_a_revocation_dated_in_the_future(
     ours: Repository, theirs: Repository
 ) -> None:
     authority, now = CertificateAuthority(SigningKey(b"k" * 32)), datetime(2027, 1, 1, tzinfo=UTC)
