@@ -38,7 +38,7 @@ STEPS = st.lists(
 
 @given(STEPS)
 @settings(max_examples=6)
-def test_whatever_happens_nobody_overclaims_and_nothing_deleted_comes_back(
+def test_version_vectors_stay_accurate_and_deleted_files_stay_deleted(
     steps: list[tuple[Any, ...]],
 ) -> None:
     async def story(cluster: Cluster) -> None:
@@ -106,7 +106,7 @@ async def test_tombstones_are_kept_while_a_member_is_offline_and_dropped_after_i
     assert a.entries() == b.entries() == {}
 
 
-async def test_one_whom_only_a_silent_member_knows_is_waited_for(cluster: Cluster) -> None:
+async def test_tombstone_waits_for_a_node_known_only_to_a_silent_member(cluster: Cluster) -> None:
     a, b, stranger = nodes(cluster, 3)
     cluster.write(a, "/a", 1)
     await cluster.cycle(b, a)
@@ -119,7 +119,7 @@ async def test_one_whom_only_a_silent_member_knows_is_waited_for(cluster: Cluste
     assert await is_forgotten(cluster)
 
 
-async def test_one_from_whom_only_a_part_was_taken_is_waited_for(cluster: Cluster) -> None:
+async def test_tombstone_waits_for_a_node_that_was_only_partly_pulled(cluster: Cluster) -> None:
     a, b, stranger = nodes(cluster, 3)
     cluster.write(stranger, "/a", 1)
     await cluster.part(a, stranger, "/a")
@@ -129,7 +129,7 @@ async def test_one_from_whom_only_a_part_was_taken_is_waited_for(cluster: Cluste
     assert graves(a) == graves(b) == {"/a"}
 
 
-async def test_an_acknowledgement_that_went_ahead_of_what_its_writer_knew_does_not_count(
+async def test_acknowledgement_received_before_its_dependencies_does_not_count(
     cluster: Cluster,
 ) -> None:
     a, b, z, stranger = nodes(cluster, 4)
@@ -174,7 +174,7 @@ async def test_resent_dropped_tombstone_is_ignored_but_a_live_version_is_accepte
     assert a.live() == b.live()
 
 
-async def test_a_node_alone_forgets_by_age_whatever_it_lived_through(cluster: Cluster) -> None:
+async def test_single_node_expires_tombstones_by_age_across_restarts(cluster: Cluster) -> None:
     (a,) = nodes(cluster, 1)
     cluster.write(a, "/a", 1)
     cluster.restart(a)
