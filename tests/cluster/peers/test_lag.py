@@ -53,7 +53,7 @@ def peer(
         ("disconnected", -5, 3, "good"),
     ],
 )
-def test_what_is_said_of_a_peer(
+def test_peer_health_depends_on_state_lag_and_failures(
     state: str, behind_ms: int | None, failures: int, word: str
 ) -> None:
     verdict = sync_health([peer(3, state, behind_ms, failures)], NOW, LONG_AGO)
@@ -68,13 +68,13 @@ def test_a_node_without_peers_or_with_paused_ones_is_healthy() -> None:
     assert sync_health([paused], NOW, LONG_AGO) == SyncHealth((), (), 0)
 
 
-def test_a_node_that_has_just_started_gives_its_links_time() -> None:
+def test_peers_get_a_grace_period_after_startup() -> None:
     old = peer(3, "disconnected", 10**9, 1)
     assert sync_health([old], NOW, NOW - UNHEALTHY_MS + 1).is_healthy
     assert not sync_health([old], NOW, NOW - UNHEALTHY_MS).is_healthy
 
 
-def test_the_mean_is_of_the_peers_from_which_data_comes() -> None:
+def test_mean_lag_covers_only_active_peers() -> None:
     peers = [peer(1), peer(2, behind_ms=3000), peer(3, "disconnected", 10**9)]
     assert sync_health(peers, NOW, LONG_AGO) == SyncHealth((3,), (), 1500)
     assert sync_health([peer(behind_ms=-3000)], NOW, LONG_AGO).mean_lag_ms == 0
@@ -95,16 +95,16 @@ PENDING = {
 
 
 @pytest.mark.parametrize(("other", "told"), PENDING.values(), ids=PENDING)
-def test_what_a_peer_may_have_more_of_is_late(other: PeerState, told: list[str]) -> None:
+def test_paths_are_pending_if_a_peer_may_have_unseen_changes(other: PeerState, told: list[str]) -> None:
     assert pending_paths(BOTH, [peer(2), other], NOW) == told
 
 
-def test_what_was_made_from_all_that_is_here_need_not_come_by_a_link() -> None:
+def test_paths_based_on_local_state_are_not_pending_due_to_own_filters() -> None:
     keeping_back = peer(given_excludes=("/a",), keeps_back=True)
     assert pending_paths(BOTH, [peer(excludes=("/a", "/b"))], NOW, ["/a"]) == ["/b"]
     assert pending_paths(BOTH, [keeping_back], NOW, BOTH) == ["/a"]
     assert pending_paths(BOTH, [peer(behind_ms=9)], NOW, BOTH) == BOTH
 
 
-def test_a_node_without_peers_hears_nothing_more() -> None:
+def test_node_without_peers_has_no_pending_paths() -> None:
     assert pending_paths(["/a"], [], NOW) == []
