@@ -37,13 +37,13 @@ def test_labels_and_filters_are_bounded() -> None:
             parse_filters(globs)
 
 
-def test_what_is_left_out_is_not_touched_and_what_is_null_is_taken_back() -> None:
+def test_omitted_settings_are_unchanged_and_null_clears_them() -> None:
     assert parse_peer_settings(PeerTerms(), NOW) == {}
     taken_back = parse_peer_settings(PeerPatch(label=None, sync_paths=None, excludes=[]), NOW)
     assert taken_back == {"label": None, "sync_paths": None, "excludes": None}
 
 
-def test_words_become_what_they_mean() -> None:
+def test_setting_strings_are_parsed_and_normalized() -> None:
     terms = PeerPatch(
         address="HTTP://B:1/", direction="push", compression="none", bandwidth_limit=MAX_BANDWIDTH
     )
@@ -64,7 +64,7 @@ def test_words_become_what_they_mean() -> None:
         (PeerPatch(address="b:1"), "address"),
     ],
 )
-def test_a_refusal_names_what_is_allowed(terms: PeerTerms, told: str) -> None:
+def test_invalid_setting_error_lists_the_allowed_values(terms: PeerTerms, told: str) -> None:
     with pytest.raises(BadRequestError, match=told):
         parse_peer_settings(terms, NOW)
 
@@ -80,7 +80,7 @@ def test_only_differing_fields_count_as_changes() -> None:
     ("direction", "pulls", "pushes"),
     [("both", True, True), ("pull", True, False), ("push", False, True)],
 )
-def test_a_direction_says_who_may_do_what(direction: str, *, pulls: bool, pushes: bool) -> None:
+def test_direction_determines_pulling_and_pushing(direction: str, *, pulls: bool, pushes: bool) -> None:
     record = LinkRecord(id=1, address="http://b", direction=Direction(direction))
     assert (record.pulls, record.pushes) == (pulls, pushes)
 
@@ -112,7 +112,7 @@ def test_links_and_cursors_are_remembered_until_they_are_removed(ours: Repositor
     assert book.cursor(second) is None
 
 
-def test_a_link_of_an_older_version_has_as_its_own_only_what_somebody_had_changed(
+def test_old_record_keeps_only_non_default_values_as_overrides(
     ours: Repository,
 ) -> None:
     book = LinkStore(ours)
@@ -125,7 +125,7 @@ def test_a_link_of_an_older_version_has_as_its_own_only_what_somebody_had_change
     assert (second.compression, second.bandwidth_limit) == (Encoding.GZIP, 500)
 
 
-def test_a_link_keeps_what_was_said_of_it_even_if_that_is_the_usual(ours: Repository) -> None:
+def test_explicit_setting_is_stored_even_if_it_equals_the_default(ours: Repository) -> None:
     link = LinkRecord(id=1, address="http://a", compression=Encoding.ZSTD, bandwidth_limit=0)
     LinkStore(ours).save(link)
     assert LinkStore(ours).links() == [link]
