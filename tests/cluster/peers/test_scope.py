@@ -22,13 +22,13 @@ def link(node_id: int | None, added_at: int = 0, *filters: tuple[str, ...] | Non
     return LinkRecord(id=9, address="http://a", node_id=node_id, added_at=added_at, **terms)
 
 
-def test_a_node_is_given_what_the_link_to_it_lets_pass() -> None:
+def test_peer_scope_follows_the_filters_of_its_connection() -> None:
     links = [link(1, 0, PUBLIC), link(2, 0, None, ("/x",)), link(3)]
     given = [scope_of_links(node, links) for node in (1, 2, 3, 4, None)]
     assert given == [PeerScope(PUBLIC), PeerScope(excludes=("/x",)), ALL, ALL, ALL]
 
 
-def test_a_link_whose_node_never_answered_may_mean_who_came_later() -> None:
+def test_filters_of_an_unidentified_connection_apply_to_later_nodes() -> None:
     links = [link(None, 5, PUBLIC), link(1, 4), link(2, 6)]
     given = [scope_of_links(node, links) for node in (1, 2, 3, None)]
     assert given == [ALL, *[PeerScope(PUBLIC)] * 3]
@@ -43,13 +43,13 @@ def test_a_link_whose_node_never_answered_may_mean_who_came_later() -> None:
         ([(None, tuple(f"/{n}" for n in range(MAX_FILTERS))), (None, ("/z",))], NOTHING),
     ],
 )
-def test_who_may_be_meant_by_several_links_is_given_what_all_let_pass(
+def test_ambiguous_peer_gets_the_intersection_of_the_filters(
     filters: list[Filters], given: PeerScope
 ) -> None:
     assert scope_of_links(None, [link(None, 0, *one) for one in filters]) == given
 
 
-def test_what_is_given_is_the_same_as_a_filter_and_as_rules() -> None:
+def test_scope_filter_and_access_rules_agree() -> None:
     given = PeerScope(("/public/**", "/a"), ("**/*.tmp",))
     for path in ("/public/x", "/public/x.tmp", "/a", "/a/b", "/b", "/", "/public"):
         assert given.access.may(path, Op.READ) is given.filter.passes(path)
@@ -78,7 +78,7 @@ def passing(record: LinkRecord | PeerScope) -> list[str]:
 BUT_A = ["/b/x", "/b/x.tmp", "/c"]
 
 
-def test_what_a_peer_may_not_write_is_not_taken_from_it_and_filters_hold_as_well() -> None:
+def test_incoming_changes_are_limited_by_write_rights_and_filters() -> None:
     assert passing(rights().for_incoming(link(WRITER))) == ["/a/x", *BUT_A]
     assert passing(rights().for_incoming(link(OTHER))) == BUT_A
     assert passing(rights().for_incoming(link(OTHER, 0, ("/a/**", "/b/**"), ("**/*.tmp",)))) == [
@@ -86,14 +86,14 @@ def test_what_a_peer_may_not_write_is_not_taken_from_it_and_filters_hold_as_well
     ]
 
 
-def test_what_this_node_may_not_write_is_given_to_nobody() -> None:
+def test_paths_this_node_may_not_write_are_sent_to_no_peer() -> None:
     for scope in (ALL, PeerScope(("/a/**", "/b/**", "/c"), None)):
         given = rights().narrow_scope(scope)
         assert (passing(given), given.said_filters) == (BUT_A, (scope.sync_paths, scope.excludes))
     assert passing(rights().for_outgoing(link(WRITER))) == BUT_A
 
 
-def test_a_replica_gives_nothing_and_takes_everything() -> None:
+def test_replica_sends_nothing_and_receives_everything() -> None:
     known = rights({OTHER: Role(replica_only=True)})
     assert (
         passing(known.for_incoming(link(OTHER))),
@@ -101,7 +101,7 @@ def test_a_replica_gives_nothing_and_takes_everything() -> None:
     ) == ([], BUT_A)
 
 
-def test_a_cursor_ends_when_the_rights_change() -> None:
+def test_cursor_is_invalidated_when_write_rights_change() -> None:
     narrow = rights().for_incoming(link(OTHER))
     filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.effective_excludes}
     mark = CursorRecord(node_id=OTHER, database=5, cursor="c", synced_at=0, **filters)
