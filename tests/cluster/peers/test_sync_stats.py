@@ -35,7 +35,7 @@ def watch(stats: SyncStats, outcome: Report | Exception, link: LinkRecord = LINK
     return stats.history.rows()[0]
 
 
-def test_each_way_a_cycle_can_end_is_written_down_and_counted() -> None:
+def test_every_cycle_outcome_is_recorded_and_counted() -> None:
     stats = SyncStats(wall=FakeClock())
     good = watch(stats, Report(told=9, skipped=2, changed=7, files=5, bytes=400))
     assert (good.status, good.files, good.skipped, good.bytes) == ("success", 5, 2, 400)
@@ -73,7 +73,7 @@ def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
     assert heard == [told.number for told in stats.events] == [1, 2, 3, 4]
 
 
-async def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -> None:
+async def test_cancelled_cycle_is_recorded_as_failed() -> None:
     stats = SyncStats(wall=FakeClock())
     for turns in range(12):
         task = asyncio.create_task(stats.watch(LINK, "push", lambda: asyncio.sleep(60, Report())))
@@ -89,7 +89,7 @@ async def test_a_cycle_that_is_broken_off_has_failed_and_no_row_stays_behind() -
     assert not stats.events
 
 
-def test_sums_of_ever_new_node_ids_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_per_peer_counters_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sync_stats, "MAX_PEERS", 3)
     stats = SyncStats(wall=FakeClock())
     for number in range(1, 9):
@@ -101,7 +101,7 @@ def file(size: int) -> Content:
     return Content(size.to_bytes(32), size, 0, b"")
 
 
-def test_files_are_counted_when_their_bytes_are_there() -> None:
+def test_progress_counts_a_file_once_its_bytes_have_arrived() -> None:
     progress = Progress()
     assert progress.current_state("pull", 5) is None
     progress.plan({file(10): b"d\0a", file(20): b"d\0b"})
