@@ -27,7 +27,7 @@ from tests.tools.simulation.small import Schedule
 from tests.tools.simulation.steps import STEPS
 
 
-async def test_a_file_goes_once_all_who_keep_it_have_read_it(it: Story) -> None:
+async def test_surplus_copy_is_dropped_once_all_holders_confirm_it(it: Story) -> None:
     assert await it.drops()
     assert all(node.holds(it.content) for node in it.keepers)
 
@@ -51,21 +51,21 @@ def _cut_off(node: PlacedNode, content: Content) -> None:
 
 
 @pytest.mark.parametrize("happens", [_lose, _damage, _borrow, _cut_off])
-async def test_a_file_stays_if_one_of_two_has_not_got_it(
+async def test_surplus_copy_stays_if_one_holder_lacks_the_file(
     it: Story, happens: Callable[[PlacedNode, Content], object]
 ) -> None:
     happens(it.keepers[1], it.content)
     assert not await it.drops()
 
 
-async def test_a_file_stays_if_fewer_nodes_can_keep_it_than_the_folder_asks_for(it: Story) -> None:
+async def test_surplus_copy_stays_if_there_are_fewer_holders_than_required(it: Story) -> None:
     await it.say(3, ("attic" if it.writer.id % 2 else "cellar",))
     await it.run.quiet()
     assert not it.writer.placement.keeps(it.key)
     assert not await it.drops()
 
 
-async def test_a_file_stays_if_the_others_have_its_bytes_only_in_other_chunks(it: Story) -> None:
+async def test_surplus_copy_stays_if_holders_chunked_the_file_differently(it: Story) -> None:
     put(it.writer.repository, it.path, b"a film 2")
     await it.run.quiet()
     it.content = it.run.take_in(it.writer, b"a film 2")  # another client splits it into two chunks
@@ -77,7 +77,7 @@ async def test_a_file_stays_if_the_others_have_its_bytes_only_in_other_chunks(it
     assert all(node.holds(it.content) for node in it.keepers)
 
 
-async def test_what_snapshots_share_is_read_once_to_confirm_the_files_in_them(
+async def test_tree_nodes_shared_by_snapshots_are_read_once_for_confirmation(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old = {f"/d/{number}": b"%d" % number for number in range(300)}
@@ -95,12 +95,12 @@ async def test_what_snapshots_share_is_read_once_to_confirm_the_files_in_them(
     assert read.call_count < 10 * len(files)
 
 
-async def test_nobody_confirms_what_belongs_on_others(it: Story) -> None:
+async def test_node_does_not_confirm_a_file_placed_on_other_nodes(it: Story) -> None:
     assert not await it.asks(it.writer)
     assert await it.asks(it.keepers[0])
 
 
-async def test_who_confirmed_a_file_drops_none_there_for_a_while_whatever_is_said_of_the_folder(
+async def test_confirmed_file_is_retained_for_a_while_despite_policy_changes(
     it: Story,
 ) -> None:
     node = it.keepers[0]
@@ -114,7 +114,7 @@ async def test_who_confirmed_a_file_drops_none_there_for_a_while_whatever_is_sai
 
 
 @pytest.mark.parametrize("sleeps", [False, True])
-async def test_what_others_said_is_not_relied_on_for_long(it: Story, *, sleeps: bool) -> None:
+async def test_confirmations_from_holders_expire(it: Story, *, sleeps: bool) -> None:
     released = await it.writer.holdings.release()
     assert it.has(released)
     if sleeps:  # during suspend, only the wall clock advances
@@ -124,7 +124,7 @@ async def test_what_others_said_is_not_relied_on_for_long(it: Story, *, sleeps: 
     assert not it.has(released)
 
 
-async def test_who_is_about_to_drop_a_file_confirms_it_only_if_it_stays(it: Story) -> None:
+async def test_confirming_a_file_cancels_its_pending_release(it: Story) -> None:
     released = await it.writer.holdings.release()
     others = frozenset(node.id for node in it.run.up() if node is not it.writer)
     it.writer.placement.failed = others
@@ -133,13 +133,13 @@ async def test_who_is_about_to_drop_a_file_confirms_it_only_if_it_stays(it: Stor
     assert not it.has(released)
 
 
-async def test_a_second_collection_ends_what_was_confirmed_for_the_first(it: Story) -> None:
+async def test_second_release_invalidates_the_first(it: Story) -> None:
     first = await it.writer.holdings.release()
     second = await it.writer.holdings.release()
     assert (it.has(first), it.has(second)) == (False, True)
 
 
-async def test_who_is_leaving_drops_nothing_and_is_relied_on_for_nothing(it: Story) -> None:
+async def test_leaving_node_neither_drops_nor_confirms_files(it: Story) -> None:
     for node in (it.writer, it.keepers[0]):
         node.placement.roles.change(node.id, {"leaving": True}).result(0)
         await it.run.gather()
@@ -150,7 +150,7 @@ async def test_who_is_leaving_drops_nothing_and_is_relied_on_for_nothing(it: Sto
 
 
 @pytest.mark.parametrize("first", range(3))
-def test_two_that_change_places_while_each_drops_what_the_other_keeps_lose_nothing(
+def test_swapping_placement_during_garbage_collection_loses_nothing(
     first: int,
 ) -> None:
     files = [parse(f"/d/{number}") for number in range(12)]
@@ -175,7 +175,7 @@ def test_two_that_change_places_while_each_drops_what_the_other_keeps_lose_nothi
         act(Schedule(7, 2, (), size="placed"), Placed, partial(story, left=left))
 
 
-async def test_a_snapshot_whose_tree_is_not_all_here_keeps_no_other_file_from_being_confirmed(
+async def test_incomplete_snapshot_tree_does_not_block_other_confirmations(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put(ours, "/a", b"a")
