@@ -73,7 +73,7 @@ async def test_handover_retries_until_each_file_is_confirmed_and_then_scans_agai
     assert len(holders.asked) == 2, "unless the placement has changed"
 
 
-async def test_a_file_that_is_moved_meanwhile_is_asked_for_where_it_is_now(
+async def test_file_moved_during_handover_is_confirmed_at_its_new_path(
     ours: Repository,
 ) -> None:
     holders = Holders(then=lambda: put(ours, "/away/moved", b"/away/1" * 100))
@@ -82,7 +82,7 @@ async def test_a_file_that_is_moved_meanwhile_is_asked_for_where_it_is_now(
 
 
 @pytest.mark.parametrize("is_in_snapshot", [False, True])
-async def test_a_deleted_file_that_others_cannot_get_is_only_counted_unless_a_snapshot_has_it(
+async def test_deleted_file_blocks_handover_only_if_a_snapshot_has_it(
     ours: Repository, *, is_in_snapshot: bool
 ) -> None:
     if is_in_snapshot:
@@ -95,7 +95,7 @@ async def test_a_deleted_file_that_others_cannot_get_is_only_counted_unless_a_sn
 
 
 @pytest.mark.parametrize("staying", [[2], []], ids=["it stays", "it leaves too"])
-async def test_a_node_that_leaves_meanwhile_is_not_relied_on(
+async def test_node_that_also_starts_leaving_does_not_count_as_a_replica(
     ours: Repository, staying: list[int]
 ) -> None:
     site = SimpleNamespace(repository=ours, node_id=1, rights=WRITES_ALL, dial=lambda _: None)
