@@ -25,7 +25,7 @@ from tests.support.repositories import memory_repository, put
 from tests.tools.simulation.placed import FOLDER, PlacedNode
 
 
-async def test_all_files_come_back_once_a_folder_has_no_limit_any_more(it: Story) -> None:
+async def test_files_are_fetched_again_when_the_copy_limit_is_removed(it: Story) -> None:
     assert await it.drops()
     it.writer.repository.policies.remove(FOLDER).result(0)
     assert it.writer.placement.owes
@@ -35,7 +35,7 @@ async def test_all_files_come_back_once_a_folder_has_no_limit_any_more(it: Story
     assert not it.writer.placement.owes
 
 
-async def test_a_copy_comes_to_where_it_belongs_from_a_node_that_has_no_bytes_itself(
+async def test_copy_made_on_a_node_without_the_content_reaches_its_holders(
     it: Story,
 ) -> None:
     assert await it.drops()
@@ -46,7 +46,7 @@ async def test_a_copy_comes_to_where_it_belongs_from_a_node_that_has_no_bytes_it
     assert all(one.holds(it.content) for one in it.run.up())
 
 
-async def test_who_takes_an_entry_without_its_bytes_owes_them_until_they_are_here(
+async def test_entry_received_without_content_stays_owed_until_fetched(
     it: Story,
 ) -> None:
     assert await it.drops()
@@ -67,7 +67,7 @@ async def test_who_takes_an_entry_without_its_bytes_owes_them_until_they_are_her
     assert not taker.placement.owes
 
 
-async def test_who_takes_a_file_with_the_policy_that_makes_it_a_holder_owes_its_bytes(
+async def test_file_received_with_the_policy_that_places_it_here_is_fetched_or_owed(
     it: Story,
 ) -> None:
     taker = next(node for node in it.run.up() if node not in (it.writer, *it.keepers))
@@ -77,7 +77,7 @@ async def test_who_takes_a_file_with_the_policy_that_makes_it_a_holder_owes_its_
     assert taker.holds(content) or taker.placement.owes
 
 
-async def test_what_was_fetched_is_there_after_a_crash_or_is_fetched_again(it: Story) -> None:
+async def test_fetched_file_survives_a_restart(it: Story) -> None:
     assert await it.drops()
     it.writer.repository.policies.remove(FOLDER).result(0)
     assert await it.writer.keeper.rebalance()
@@ -85,7 +85,7 @@ async def test_what_was_fetched_is_there_after_a_crash_or_is_fetched_again(it: S
     assert it.writer.holds(it.content)
 
 
-async def test_what_was_dropped_while_the_folder_had_another_policy_for_a_moment_comes_back(
+async def test_file_dropped_under_a_temporary_policy_is_fetched_again(
     it: Story,
 ) -> None:
     node = it.keepers[0]
@@ -99,7 +99,7 @@ async def test_what_was_dropped_while_the_folder_had_another_policy_for_a_moment
     assert node.holds(it.content)
 
 
-async def test_a_node_that_reaches_nobody_lacks_no_file_that_was_deleted_since(it: Story) -> None:
+async def test_isolated_node_no_longer_owes_a_file_once_it_is_deleted(it: Story) -> None:
     assert await it.drops()
     node = it.writer
     it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
@@ -172,7 +172,7 @@ async def save_twice(it: Story) -> Content:
     return between
 
 
-async def test_old_versions_go_from_others_once_those_have_them_that_keep_the_file(
+async def test_surplus_old_versions_are_dropped_once_the_holders_have_them(
     it: Story,
 ) -> None:
     between = await save_twice(it)
@@ -182,7 +182,7 @@ async def test_old_versions_go_from_others_once_those_have_them_that_keep_the_fi
         assert node.holds(between) is node.holds(it.content) is (node is not it.writer)
 
 
-async def test_an_old_version_stays_until_those_have_it_that_keep_the_file(it: Story) -> None:
+async def test_surplus_old_version_stays_until_all_holders_have_it(it: Story) -> None:
     between = await save_twice(it)
     name = between.refs[:32]
     it.keepers[1].disk._chunks.pop(name)
@@ -247,7 +247,7 @@ async def test_a_node_that_leaves_hands_over_old_versions_and_deleted_files(
 
 
 @pytest.mark.parametrize("is_in_snapshot", [False, True])
-async def test_a_node_leaves_only_once_others_have_the_files_of_a_folder_that_lost_its_limit(
+async def test_leaving_waits_for_files_of_a_folder_whose_copy_limit_was_removed(
     it: Story, *, is_in_snapshot: bool
 ) -> None:
     await it.say(1)
