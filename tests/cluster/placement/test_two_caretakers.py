@@ -99,7 +99,7 @@ def processes(conninfo: str) -> Iterator[tuple[Process, Process]]:
         yield Process(one, Sees()), Process(other, Sees(elsewhere=(b"nothing",)))
 
 
-def test_who_stood_still_drops_nothing_that_another_one_has_confirmed(
+def test_stalled_process_does_not_drop_a_file_that_another_confirmed(
     processes: tuple[Process, Process],
 ) -> None:
     one, other = processes
@@ -111,7 +111,7 @@ def test_who_stood_still_drops_nothing_that_another_one_has_confirmed(
     assert one.drop(one.release()) == 1
 
 
-def test_nobody_confirms_what_is_just_being_dropped(
+def test_file_that_is_being_dropped_is_not_confirmed(
     processes: tuple[Process, Process], conninfo: str
 ) -> None:
     one, other = processes
