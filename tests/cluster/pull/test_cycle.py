@@ -41,7 +41,7 @@ def test_everything_a_peer_has_arrives_page_by_page(
     assert (peer.count("/sync/diff"), peer.count("/sync/chunks")) == (3, 3)
 
 
-def test_what_came_before_a_page_that_breaks_is_here_and_not_asked_for_again(
+def test_pages_before_a_broken_page_are_kept_and_not_requested_again(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_each(theirs, WANTED)
@@ -77,7 +77,7 @@ def test_report_counts_files_bytes_and_skipped_or_rejected_entries(
     assert (report.files, report.chunks, report.bytes) == (0, 0, 0)
 
 
-def test_what_we_hold_already_costs_one_question_and_changes_nothing(
+def test_cycle_without_changes_costs_one_request_and_commits_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/a", b"one")
@@ -107,7 +107,7 @@ def test_concurrent_edits_conflict_on_both_sides_and_known_entries_are_skipped(
     assert versions_in_conflict(ours) == versions_in_conflict(theirs) == [b"ours", b"theirs"]
 
 
-def test_what_we_know_to_be_old_costs_no_chunks(
+def test_chunks_of_superseded_versions_are_not_requested(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     keep_no_versions(ours)
@@ -153,7 +153,7 @@ def test_excluded_paths_are_skipped_even_if_the_peer_sends_them(
 
 
 @pytest.mark.parametrize("terms", [{}, {"sync_paths": ("/p/**",), "excludes": ("/**",)}])
-def test_the_system_namespace_comes_whatever_the_filters(
+def test_system_namespace_is_pulled_regardless_of_filters(
     ours: Repository, theirs: Repository, peer: FakePeer, terms: dict[str, Any]
 ) -> None:
     key = b".aeordb-system\0api-keys\0x.json"
@@ -164,7 +164,7 @@ def test_the_system_namespace_comes_whatever_the_filters(
         assert list(dict(view.walk(system=True))) == [key]
 
 
-def test_wider_filters_bring_what_was_skipped_and_narrower_ones_leave_what_is_there(
+def test_wider_filters_pull_skipped_files_and_narrower_filters_delete_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/p/a", b"1")
@@ -202,7 +202,7 @@ def test_the_cursor_is_recorded_last(
 
 
 @pytest.mark.parametrize("change", ["filter", "node", "database"])
-def test_another_filter_node_or_database_is_followed_afresh(
+def test_changed_filter_node_or_database_resets_the_cursor(
     ours: Repository, theirs: Repository, peer: FakePeer, change: str
 ) -> None:
     put(theirs, "/a", b"one")
@@ -227,7 +227,7 @@ def test_another_node_at_the_address_is_noticed(
     assert files(ours) == {}
 
 
-def test_a_cursor_that_leads_nowhere_ends_the_cycle(
+def test_cursor_that_does_not_advance_ends_the_cycle(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_each(theirs, {"/a": b"x", "/b": b"x"})
@@ -249,7 +249,7 @@ def test_a_cycle_ahead_of_the_cursor_records_nothing(
     assert recorded(ours, peer) is None
 
 
-async def test_a_word_is_an_answer_only_to_who_names_what_this_peer_told_last(
+async def test_unchanged_response_is_valid_only_after_a_known_state_of_this_peer(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/a", b"one")
