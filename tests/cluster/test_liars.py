@@ -249,7 +249,9 @@ def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
 
 
 @pytest.mark.parametrize("depth", [0, 1])
-def test_zero_length_chunk_reference_is_rejected(ours: Repository, liar: FakePeer, depth: int) -> None:
+def test_zero_length_chunk_reference_is_rejected(
+    ours: Repository, liar: FakePeer, depth: int
+) -> None:
     refs = pack_references([(chunk_id(b"bad"), 3), (chunk_id(b""), 0)])
     forged = manifest(liar, refs, 3) if depth else content(refs=refs)
     assert "zero bytes" in refused(ours, liar, forged)

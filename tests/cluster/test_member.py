@@ -167,7 +167,9 @@ async def test_changing_filters_or_limits_does_not_reconnect(
     assert (record.label, record.bandwidth_limit) == ("b", 9999)
 
 
-async def test_one_invalid_setting_rejects_the_whole_change(ours: Repository, network: Network) -> None:
+async def test_one_invalid_setting_rejects_the_whole_change(
+    ours: Repository, network: Network
+) -> None:
     async with network.member(B) as member:
         with pytest.raises(BadRequestError):
             await member.change_peer(2, PeerTerms(label="new", direction="sideways"))
@@ -303,9 +305,7 @@ async def test_trigger_times_out(
         assert (result.ok, result.error) == (False, "timed out after 0.05 s")
 
 
-async def test_trigger_skips_push_only_peers(
-    peer: FakePeer, network: Network
-) -> None:
+async def test_trigger_skips_push_only_peers(peer: FakePeer, network: Network) -> None:
     async with network.member() as member:
         await member.add_peer(B, PeerTerms(direction="push"))
         await until(lambda: state(member).state == "active")

@@ -63,9 +63,7 @@ async def test_connection_pulls_immediately_and_saves_the_peer_id_and_sync_time(
 # Pull triggers
 
 
-async def test_root_change_during_a_cycle_is_not_lost(
-    ours: Repository, peer: FakePeer
-) -> None:
+async def test_root_change_during_a_cycle_is_not_lost(ours: Repository, peer: FakePeer) -> None:
     async with linked(ours, peer) as link:
         await until(lambda: link.peer_state().last_sync_at and peer.listeners)
         for i in range(10):

@@ -219,9 +219,7 @@ async def test_force_is_not_reported_when_the_peer_clock_is_correct(
         assert not link.peer_state().forced
 
 
-async def test_stable_clock_is_probed_less_often(
-    ours: Repository, peer: FakePeer
-) -> None:
+async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePeer) -> None:
     async def probes(beats: int) -> int:
         peer.requests.clear()
         for _ in range(beats):

@@ -74,7 +74,9 @@ def test_notification_during_a_cycle_is_not_lost_when_the_cycle_ends() -> None:
 
 
 @pytest.mark.usefixtures("short_pauses")
-async def test_connection_reports_since_when_it_is_behind(ours: Repository, peer: FakePeer) -> None:
+async def test_connection_reports_since_when_it_is_behind(
+    ours: Repository, peer: FakePeer
+) -> None:
     async with linked(ours, peer) as link:
         assert link.peer_state().behind_since is not None
         await settled(link, peer)
@@ -129,7 +131,9 @@ def run(loop: Loop, work: Coroutine[Any, Any, None]) -> None:
 
 
 @pytest.mark.parametrize("stops_monotonic_clock", [False, True])
-def test_resuming_from_suspend_does_not_mark_peers_as_suspected(stops_monotonic_clock: bool) -> None:  # noqa: FBT001
+def test_resuming_from_suspend_does_not_mark_peers_as_suspected(
+    stops_monotonic_clock: bool,
+) -> None:  # noqa: FBT001
     loop = Loop()
 
     async def main() -> None:

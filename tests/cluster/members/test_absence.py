@@ -190,7 +190,9 @@ async def ran_alone(node: Returning) -> Absence:
     return away
 
 
-async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(node: Returning) -> None:
+async def test_old_copy_that_ran_alone_checks_with_the_first_peer_it_reaches(
+    node: Returning,
+) -> None:
     away = await ran_alone(node)
     with pytest.raises(AwayError, match="/x"):
         await node.hear(8, node.forgotten())
@@ -219,7 +221,9 @@ def old_key(node: Returning) -> str:
     return path
 
 
-async def test_missed_deletions_of_system_records_apply_without_confirmation(node: Returning) -> None:
+async def test_missed_deletions_of_system_records_apply_without_confirmation(
+    node: Returning,
+) -> None:
     path = old_key(node)
     away = await node.start()
     await node.hear(8, node.forgotten(path))

@@ -119,7 +119,9 @@ async def test_tombstone_waits_for_a_member_that_could_not_check_after_a_restore
     assert graves(a) == {"/a"}
 
 
-async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(cluster: Cluster) -> None:
+async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(
+    cluster: Cluster,
+) -> None:
     a, part, stranger = nodes(cluster, 3)
     cluster.narrow(part, **ONLY_A)
     cluster.write(a, "/a", 1)
@@ -131,9 +133,7 @@ async def test_tombstone_waits_for_a_node_known_only_to_a_filtered_member(cluste
 
 
 @pytest.mark.parametrize("data", [b"", b"\xc1", b"\x91" * 5000, b"\x93\x02\xc4\x00\x91\x01"])
-async def test_malformed_poll_records_are_ignored(
-    cluster: Cluster, data: bytes
-) -> None:
+async def test_malformed_poll_records_are_ignored(cluster: Cluster, data: bytes) -> None:
     a, other = nodes(cluster, 2)
     cluster.narrow(a, **ONLY_A)
     await written(cluster, "/a")

@@ -95,7 +95,9 @@ PENDING = {
 
 
 @pytest.mark.parametrize(("other", "told"), PENDING.values(), ids=PENDING)
-def test_paths_are_pending_if_a_peer_may_have_unseen_changes(other: PeerState, told: list[str]) -> None:
+def test_paths_are_pending_if_a_peer_may_have_unseen_changes(
+    other: PeerState, told: list[str]
+) -> None:
     assert pending_paths(BOTH, [peer(2), other], NOW) == told
 
 

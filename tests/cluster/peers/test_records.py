@@ -80,7 +80,9 @@ def test_only_differing_fields_count_as_changes() -> None:
     ("direction", "pulls", "pushes"),
     [("both", True, True), ("pull", True, False), ("push", False, True)],
 )
-def test_direction_determines_pulling_and_pushing(direction: str, *, pulls: bool, pushes: bool) -> None:
+def test_direction_determines_pulling_and_pushing(
+    direction: str, *, pulls: bool, pushes: bool
+) -> None:
     record = LinkRecord(id=1, address="http://b", direction=Direction(direction))
     assert (record.pulls, record.pushes) == (pulls, pushes)
 

@@ -32,7 +32,7 @@ def ids_asked(peer: FakePeer) -> list[list[bytes]]:
     return [[body[at : at + 32] for at in range(0, len(body), 32)] for body in bodies]
 
 
-def test_a_large_file_comes_in_its_order_in_bounded_batches_and_is_not_read_back(
+def test_large_file_is_fetched_in_ordered_bounded_batches_without_rereading(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(fetch, "BATCH_BYTES", MIB)
@@ -61,7 +61,7 @@ def test_a_batch_never_holds_too_many_chunks_and_none_is_asked_for_twice(
     assert (sorted(map(len, ids_asked(peer))), len(files(ours))) == ([1, 3, 3], 21)
 
 
-def test_empty_files_new_times_and_moves_cost_no_bytes_and_read_none(
+def test_empty_files_mtime_changes_and_renames_transfer_and_read_no_chunks(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put(theirs, "/a", OLD[:100_000], mtime=1)
@@ -80,7 +80,7 @@ def test_empty_files_new_times_and_moves_cost_no_bytes_and_read_none(
     assert (ours.head.root, ids_asked(peer)) == (theirs.head.root, [])
 
 
-def test_what_a_moved_file_lost_here_comes_again(
+def test_lost_chunk_of_a_renamed_file_is_fetched_again(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put_large(theirs, "/big", OLD)
@@ -108,7 +108,7 @@ def test_peer_that_sent_a_damaged_chunk_is_asked_to_verify_it(
 # Free space
 
 
-def test_what_does_not_fit_is_not_fetched_and_all_else_is(
+def test_only_files_that_fit_on_the_disk_are_fetched(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     put(theirs, "/gone", b"g")
@@ -202,7 +202,7 @@ HALVES, LONG = noise(3_000_000), noise(7 * MIB, 3)
     ],
     ids=["scattered", "at the head", "swapped halves", "in a small file", "a long list of chunks"],
 )
-def test_an_edit_moves_about_as_many_bytes_as_it_has(
+def test_edit_transfers_about_as_many_bytes_as_it_changed(
     ours: Repository, theirs: Repository, peer: FakePeer, old: bytes, new: bytes, most: int
 ) -> None:
     peer.deltas = encode_delta
@@ -234,7 +234,7 @@ LIES: dict[str, Callable[[Delta], Delta]] = {
 
 
 @pytest.mark.parametrize("lie", LIES)
-def test_a_delta_that_makes_something_else_is_asked_for_whole(
+def test_corrupt_delta_falls_back_to_the_full_chunk(
     ours: Repository, theirs: Repository, willing: FakePeer, lie: str
 ) -> None:
     willing.deltas = lambda delta: encode_delta(LIES[lie](delta))
@@ -247,7 +247,7 @@ def test_a_delta_that_makes_something_else_is_asked_for_whole(
     assert report.bytes > 100_000
 
 
-def test_a_delta_against_what_nobody_named_ends_the_cycle(
+def test_delta_against_an_unrequested_base_ends_the_cycle(
     ours: Repository, theirs: Repository, willing: FakePeer
 ) -> None:
     other = put(ours, "/mine", noise(5000, 9)).content.refs[:32]
@@ -258,7 +258,7 @@ def test_a_delta_against_what_nobody_named_ends_the_cycle(
     assert get(ours, "/f") == OLD
 
 
-def test_where_the_base_was_damaged_here_the_chunk_comes_whole(
+def test_damaged_local_base_falls_back_to_the_full_chunk(
     ours: Repository, theirs: Repository, willing: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     put_large(theirs, "/f", EDITED)
