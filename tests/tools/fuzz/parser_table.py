@@ -26,6 +26,7 @@ from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
 from aeorsync.api.dav import documents, gate, patches, properties, resources
 from aeorsync.api.files import change_groups
+from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.overlaps import parse_sync_marker
@@ -49,7 +50,7 @@ from aeorsync.core import (
 )
 from aeorsync.core import etags as seals
 from aeorsync.core import globs as filters
-from aeorsync.core.addresses import parse_address
+from aeorsync.core.addresses import expand_address, parse_address
 from aeorsync.core.auth import (
     access,
     api_keys,
@@ -779,6 +780,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         PACK,
     ),
     Parser(
+        "chunk ids that a peer requests",
+        lambda data: push._parse_chunk_ids(text(data).split(",")),
+        lines(HEX, f"{HEX},{HEX}"),
+        ("cluster.push:_parse_chunk_ids",),
+    ),
+    Parser(
         "commit header",
         lambda data: parse_commit(framing.Frame(framing.Kind.HEADER, data), CommitChunks()),
         [PACK(COMMIT)],
@@ -860,7 +867,11 @@ PARSERS: Final[tuple[Parser, ...]] = (
                 )
             )
         ],
-        ("cluster.peers.records:parse_terms", "core.start_times:parse_start"),
+        (
+            "cluster.peers.records:parse_peer_settings",
+            "cluster.peers.records:_parse_choice",
+            "core.start_times:parse_start",
+        ),
     ),
     # compression
     Parser(
@@ -959,8 +970,8 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lambda data: cursor_or_refusal(PLACES.decrypt_position(text(data))),
         [raw(PLACES.encrypt_position(positions.FeedPosition(cursors.Cursor(1, 2), exact=True)))],
         (
-            "api.request.positions:FeedPositions.open_place",
-            "api.request.positions:FeedPositions._open",
+            "api.request.positions:FeedPositions.decrypt_position",
+            "api.request.positions:FeedPositions._decrypt",
             "api.request.positions:_decode",
         ),
     ),
@@ -968,7 +979,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "sealed row",
         lambda data: cursor_or_refusal(PLACES.decrypt_row(text(data))),
         [raw(PLACES.encrypt_row(5, 6))],
-        ("api.request.positions:FeedPositions.open_row",),
+        ("api.request.positions:FeedPositions.decrypt_row",),
     ),
     Parser(
         "event mark",
@@ -1150,6 +1161,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         GLOBS,
         ("core.globs:Globs.parse", "core.globs:Glob.parse", "core.globs:parse_user_glob"),
     ),
+    Parser("glob of a listing", spelled(parse_glob), GLOBS, ("api.files.listing:parse_glob",)),
     Parser(
         "filter",
         lambda data: filters.Filter.parse(words(data), words(data)),
@@ -1224,7 +1236,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
                 b"<D:include><x:a/><x:a/></D:include></D:propfind>"
             ),
         ],
-        ("api.dav.properties:Question.parse",),
+        ("api.dav.properties:PropfindRequest.parse",),
     ),
     Parser(
         "PROPPATCH body",
@@ -1249,7 +1261,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "address in WebDAV",
         latin(resources.parse_address),
         lines("/dav/a%20b", "http://host:1/dav/c/", "/dav"),
-        ("api.dav.resources:parse_address", "api.dav.resources:parse_place"),
+        ("api.dav.resources:parse_address", "api.dav.resources:parse_dav_path"),
         lambda path: resources.format_href(path, is_folder=False).encode(),
     ),
     Parser(
@@ -1332,6 +1344,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         ("core.auth.serials:parse_serial",),
     ),
     Parser("peer address", spelled(parse_address), URLS, ("core.addresses:parse_address",), raw),
+    Parser(
+        "abbreviated peer address",
+        lambda data: parse_address(expand_address(text(data))),
+        lines("nas", "nas:6830", "[::1]", "wss://nas:6830"),
+        ("core.addresses:expand_address",),
+    ),
     # exports
     Parser(
         "export",
@@ -1546,7 +1564,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "what another user tells of his folder",
         parse_sync_marker,
         lines('{"user":1000,"inode":7,"places":["00"],"direction":"both"}'),
-        ("cli.sync.overlaps:parse_sign",),
+        ("cli.sync.overlaps:parse_sync_marker",),
     ),
     Parser(
         "git index",
