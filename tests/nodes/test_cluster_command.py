@@ -1,4 +1,4 @@
-"""``aeorsync cluster``, ``peers`` and ``status`` tell of real nodes, and steer them."""
+"""``aeorsync cluster``, ``peers`` and ``status`` report on real nodes and control them."""
 
 import shlex
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.support.ports import free_port
 
 @pytest.fixture
 def node(nodes: Pair) -> NodeProcess:
-    """The node that the commands ask."""
+    """The node that the commands connect to."""
     await_links(*nodes)
     return nodes[0]
 
@@ -136,7 +136,7 @@ def test_a_peer_is_added_and_removed(run: Run) -> None:
     assert "removed" in said
     assert len(told(run("peers", "list", "--json"))["items"]) == 1
 
-    # The command it names links the two again, with all that was said of the link.
+    # The printed command restores the peer connection with all its settings.
     [again] = [line for line in said.splitlines() if "aeorsync peers add" in line]
     back = told(run(*shlex.split(again)[1:], "--json"))
     for field in ("address", "label", "sync_paths", "excludes", "direction", "enabled"):

@@ -1,4 +1,4 @@
-"""The commands that work on files of a running node: the real program, as a person calls it."""
+"""The file commands of the real program, run against a node as a user would."""
 
 import json
 import os
@@ -235,7 +235,7 @@ def test_events_are_shown_as_they_happen(node: NodeProcess, environment: dict[st
     )
     assert process.stdout is not None
     assert plain.stdout is not None
-    # They tell nothing of what happened before they listened.
+    # The commands do not report events from before they connected.
     heard = [process.stdout, plain.stdout]
     wait_until(
         lambda: node.put("/live/a", os.urandom(8)) or select(heard, [], [], 0.1)[0] == heard
@@ -271,7 +271,7 @@ def test_a_shell_completes_paths_but_none_that_it_would_run(
     def completed() -> list[str]:
         return aeorsync(**environment, **asked).stdout.splitlines()
 
-    # On a busy machine it may take too long, and then says nothing.
+    # On a busy machine, completion may time out and print nothing.
     wait_until(lambda: completed() == ["/complete/april/", "/complete/apple"])
 
 

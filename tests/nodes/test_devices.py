@@ -1,4 +1,7 @@
-"""A second computer comes by a short code, and stays. Each machine here is a home of its own."""
+"""A second computer is paired by a short code and keeps syncing.
+
+Each simulated machine is a separate home directory.
+"""
 
 import json
 import os
@@ -42,13 +45,13 @@ if [ "$1" = -l ]; then cat "$HOME/crontab"; else cat > "$HOME/crontab"; fi
 
 
 class Machine:
-    """A computer with a home, some programs, and somebody who calls ours."""
+    """A simulated computer with a home directory and a few programs, which runs aeorsync."""
 
     def __init__(self, home: Path, **programs: str) -> None:
         self.home = home
         tools = home / "bin"
         tools.mkdir(parents=True)
-        # Programs of the real machine that set up services must not be found.
+        # The service managers of the real machine must not be on the PATH.
         for name in ("bash", "sed", "cat", "setsid", "kill", "sleep"):
             (tools / name).symlink_to(shutil.which(name) or name)
         for name, text in programs.items():
@@ -60,7 +63,7 @@ class Machine:
         self.environment = {**kept, **own}
 
     def run(self, *words: str, code: int = 0, **variables: str) -> str:
-        """What a command prints, of which the last line is what a program gets."""
+        """Run a command and return its output, including stderr if it is expected to fail."""
         done = subprocess.run(
             [*COMMAND, *words],
             capture_output=True,
@@ -74,7 +77,7 @@ class Machine:
         return done.stdout + (done.stderr if code else "")
 
     def ask(self, *words: str, **variables: str) -> Any:
-        """The object that a command prints."""
+        """Run a command with ``--json`` and return the object that it prints."""
         return json.loads(self.run(*words, "--json", **variables))
 
     def log_in(self, node: NodeProcess, *flags: str) -> None:
@@ -88,7 +91,7 @@ class Machine:
         return self.home / "notes"
 
     def end(self) -> None:
-        """End what its services run: each process that has this home."""
+        """Stop the machine's services: every process that has this home directory."""
         own = f"HOME={self.home}".encode()
         for place in Path("/proc").glob("[0-9]*/environ"):
             with suppress(OSError):
@@ -101,7 +104,7 @@ Make = Callable[..., Machine]
 
 @pytest.fixture
 def machine(tmp_path: Path) -> Iterator[Make]:
-    """Makes machines."""
+    """A factory for machines."""
     made: list[Machine] = []
 
     def make(name: str, **programs: str) -> Machine:
@@ -154,7 +157,7 @@ def test_what_programs_get_and_what_is_stored(machine: Make, nas: NodeProcess) -
     config = laptop.home / ".config/aeorsync"
     assert 'direction = "pull"' in (config / "aeorsync.toml").read_text()
     assert (config / "profiles.json").stat().st_mode & 0o777 == 0o600
-    # By its name alone, and with a second key: the first login stays.
+    # Accept again with only the host and port, and a second key. The first login is kept.
     again = laptop.ask("accept", nas.url.removeprefix("https://"), invited(nas), f"{place}2")
     assert (again["url"], again["fingerprint"]) == (nas.url, nas.fingerprint)
     assert len(json.loads((config / "profiles.json").read_text())["profiles"]) == 2
@@ -215,7 +218,7 @@ def test_who_invites_does_not_choose_what_of_a_home_is_sent_or_written(
         assert "specify a folder" in laptop.run("accept", nas.url, code, code=Exit.USAGE)
         assert not (laptop.home / name / "theirs").exists()
     assert nas.read("/Documents/taxes") is None
-    for _ in range(2):  # the second time it has files, and is listed
+    for _ in range(2):  # the second time, the folder has files and is configured
         assert laptop.ask("accept", nas.url, invited(nas))["folder"] == str(laptop.home / "notes")
 
 
@@ -289,7 +292,7 @@ def test_invite_asks_before_it_merges_into_a_folder_of_the_node(
 
 
 def test_the_printed_command_quotes_the_address(nas: NodeProcess) -> None:
-    address = "https://[2001:db8::1]:7000"  # a shell takes the brackets for a pattern
+    address = "https://[2001:db8::1]:7000"  # a shell treats the brackets as a pattern
     made = nas.post("/invitations", path="/notes", address=address)
     assert made["command"].startswith("aeorsync accept '[2001:db8::1]:7000' ")
     made = nas.post("/invitations", is_for_node=True, address=address)
@@ -334,7 +337,7 @@ def test_a_code_logs_in_and_lets_a_node_join(
     with NodeProcess(tmp_path / "b", "--tls", "auto", *joining) as b:
         b.key = nas.key
         await_links(b)
-        b.restart()  # the code is used up, and not needed any more
+        b.restart()  # the code is used up, and no longer needed
 
 
 def test_who_invites_sees_who_came(machine: Make, nas: NodeProcess) -> None:
@@ -401,7 +404,7 @@ def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(machine
     url = f"https://127.0.0.1:{free_port()}"
     words = [*COMMAND, "invite", str(notes), "--json", "--no-service"]
     environment = {**first.environment, "AEORSYNC_URL": url}
-    for _ in range(2):  # the second time, its data is there
+    for _ in range(2):  # the second time, the data folder already exists
         with subprocess.Popen(words, stdout=subprocess.PIPE, env=environment) as running:
             assert running.stdout is not None
             made = json.loads(running.stdout.readline())
@@ -427,7 +430,7 @@ def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
     assert not (first.home / "notes/a.txt").exists()
     assert first.ask("invite", "./notes", "--yes")["path"] == "/notes"
     assert (first.home / "notes/a.txt").read_text() == "a"
-    # From now on it is the same folder, whatever it is called.
+    # From now on the local name and the remote name mean the same folder.
     assert first.ask("invite", "notes")["path"] == "/notes"
     (first.home / "notes/in").mkdir()
     assert first.ask("invite", "notes/in")["path"] == "/notes/in"

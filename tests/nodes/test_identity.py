@@ -1,4 +1,4 @@
-"""Keys of a node that are missing, others than it had, lost, or lie among its files."""
+"""Node keys that are missing, changed, lost, or exposed among the stored files."""
 
 import json
 import subprocess
@@ -36,7 +36,7 @@ def test_a_volume_that_is_not_mounted_makes_no_cluster_of_its_own(tmp_path: Path
     volume.rename(tmp_path / "elsewhere")
     volume.mkdir()
     assert "see that this is mounted" in refused(data, *auth)
-    assert "--auth file://PATH" in refused(data)  # the setting is forgotten
+    assert "--auth file://PATH" in refused(data)  # the --auth setting was omitted
     assert list(volume.iterdir()) == []
     assert not (data / "signing.key").exists()
     volume.rmdir()
@@ -81,7 +81,7 @@ def test_a_node_gets_an_identity_file_with_the_key_that_it_has(tmp_path: Path) -
 
 
 def test_a_node_with_a_new_key_asks_nobody_for_the_old_one(tmp_path: Path) -> None:
-    with pair(tmp_path) as (a, b):  # the second one has --join in its settings for good
+    with pair(tmp_path) as (a, b):  # the second node permanently has --join in its settings
         a.stop()
         b.stop()
         import_key(new_key(tmp_path), b.data)
@@ -149,12 +149,12 @@ def test_no_root_key_is_replaced_unasked_and_no_node_is_made_for_one(tmp_path: P
     assert not (tmp_path / "none").exists()
 
 
-# Keys among the files
+# Keys exposed among the stored files
 
 
 @pytest.fixture
 def node(tmp_path: Path):
-    """One whose data folder was uploaded into itself, as clients once did."""
+    """A node whose data folder was uploaded into itself, as older clients did."""
     with NodeProcess(tmp_path / "data") as process:
         for name in ("signing.key", "lock", "meta.sqlite3"):
             content = (process.data / name).read_bytes()
@@ -189,7 +189,7 @@ def test_the_key_of_the_cluster_is_told_from_each_start_on_until_it_is_gone(
     assert "Anyone who can read it can read and change everything:" in status
     assert "aeorsync purge /notes/data" in status
 
-    # Deleted, it can still be restored.
+    # A deleted key can still be restored, so it is still reported.
     run("rm", "-ry", "/notes/data")
     wait_until(lambda: exposed(node) == [{**key, "folder": None, "is_deleted": True}])
     run("purge", "--yes", "/notes/data")

@@ -65,7 +65,7 @@ def test_a_chain_of_refresh_tokens_goes_on_on_any_node_and_ends_on_all(nodes: Pa
     assert status(b, second["token"]) == 200
     assert status(b, second["token"], "/files/b.txt") == 404
     third = refresh(b, second["refresh_token"]).json()["refresh_token"]
-    # An old one, sent to the other node as soon as it has heard of the new ones.
+    # Send an old token to the other node once that node has received the new ones.
     settle(a, b)
     assert refresh(a, first).status_code == 401
     settle(a, b)
@@ -101,7 +101,7 @@ def test_a_session_that_ended_on_one_node_ends_on_all(nodes: Pair) -> None:
 
 @pytest.fixture
 def node(tmp_path: Path) -> Iterator[NodeProcess]:
-    """One that has no key but its first."""
+    """A node that has only its initial root key."""
     with NodeProcess(tmp_path / "a") as node:
         node.put("/docs/a.txt")
         yield node
@@ -139,7 +139,7 @@ def test_a_rule_for_a_folder_without_what_is_in_it_is_warned_of(run: Run) -> Non
 
 
 def made(run: Run, *words: str) -> str:
-    """A new key."""
+    """Create a key and return it."""
     return run("keys", "create", *words).stdout.decode().splitlines()[0]
 
 
@@ -181,7 +181,7 @@ def test_a_root_key_is_made_by_who_means_it(run: Run, environment: dict[str, str
         assert len(listed(run)) == keys
     assert "warning" not in aeorsync("keys", "create", "--root", typed=b"\n", **environment).stderr
 
-    # Scripts go on working, and are told what they made.
+    # Without a terminal the command still works, and warns about the key that it created.
     done = run("keys", "create")
     assert b"has the same permissions as your key" in done.stdout
     assert b"aeorsync keys create NAME --write /that/folder" in done.stdout

@@ -1,4 +1,4 @@
-"""One folder, several people, names and pairs: who may keep it, and with which records."""
+"""One local folder with several users, names and server paths: who may sync it, and how."""
 
 import json
 import os
@@ -13,14 +13,14 @@ from tests.tools.folders.clients import FolderProcess
 
 
 def keeps(node: NodeProcess, work: Path, name: str, root: Path, path: str) -> FolderProcess:
-    """Somebody with records of their own who keeps a folder equal to a path."""
+    """Return a user with separate client state who syncs a folder with a server path."""
     found = FolderProcess(work, name, f"{node.url}/{work.name}{path}", node.key or "")
     found.root = root
     return found
 
 
 def also(one: FolderProcess, root: Path, path: str) -> FolderProcess:
-    """The same person with another folder and path."""
+    """Return the same user with another folder and server path."""
     url = "/".join(one.url.split("/")[:4])
     other = FolderProcess(one.state.parent, one.name, f"{url}{path}", "")
     other.environment = one.environment
@@ -78,7 +78,7 @@ def test_a_folder_that_was_renamed_goes_on_under_its_new_name(
         "kept": "3",
     }
     assert [one["local"] for one in _all(ada)] == [str(ada.root)]
-    # A new folder of the old name begins anew.
+    # A new folder with the old name starts without a synced state.
     ada.root = tmp_path / "docs"
     assert ada.once().returncode == 0
     assert (ada.root / "kept").read_text() == "3"
@@ -119,7 +119,7 @@ def test_folders_that_would_copy_each_other_without_end_are_refused(
         assert done.returncode == 3, done.stdout + done.stderr
         assert "endlessly" in done.stdout
         assert f"aeorsync sync forget {home}" in done.stdout
-    # What was refused stands in nobody's way, and what is forgotten neither.
+    # Neither a refused folder nor a forgotten one blocks the other.
     assert outer.once().returncode == 0
     assert [path.name for path in (home / "notes").iterdir()] == ["a"]
     outer.aeorsync(*command_in(done.stdout, "sync forget"))
@@ -145,7 +145,7 @@ def test_folders_of_two_users_that_would_copy_each_other_are_refused(
     done = inner.once()
     assert done.returncode == 3, done.stdout + done.stderr
     assert "endlessly" in done.stdout
-    # Whoever ignores the other one's folder, or gives his own up, lets him go on.
+    # The inner folder may sync again once the outer one excludes it or is forgotten.
     outer.flags = ("--exclude", "/notes")
     assert outer.once().returncode == 0
     assert inner.once().returncode == 0
@@ -207,7 +207,7 @@ def test_a_whole_home_is_kept_with_a_node_in_it_and_then_there_is_rest(
     other = keeps(node, tmp_path, "other", tmp_path / "other", "/home")
     other.once()
     files = {path.name for path in other.root.rglob("*") if path.is_file()}
-    # The node logs beside its folder here.
+    # In this test the node's log is beside its data folder.
     assert files == {"a", "b", "data.aeorsync.log"}
 
 
@@ -237,7 +237,7 @@ def test_a_disk_that_comes_and_goes_while_the_folder_is_watched_changes_nothing_
             (ada.root / "films/own").write_text("own")
             (ada.root / "c").write_text("3")
             wait_until(lambda: _sent(node, tmp_path, "c"))
-        # Its own disk has an empty folder there, as after a move to the new one.
+        # The underlying disk has an empty folder there, as after moving the files to the new disk.
         (ada.root / "films/one").unlink()
         (ada.root / "d").write_text("4")
         wait_until(lambda: _sent(node, tmp_path, "d"))

@@ -1,4 +1,4 @@
-"""Somebody looks for a text that was saved over, on a real node, and gets it back."""
+"""A user finds an overwritten version of a file on a real node and restores it."""
 
 import json
 import re
@@ -34,13 +34,13 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
             node.put(f"/docs/{name}", b"first\nof this morning, longer\n")
         node.ask("DELETE", "/files/docs/tried/gone.txt")
         node.ask("DELETE", "/files/docs/x")
-        time.sleep(1.1)  # what the same key replaces within a second is not kept
+        time.sleep(1.1)  # a version that the same key replaces within a second is not kept
         node.put("/docs/plan.txt", b"first\nof now\n")
         yield node
 
 
 def command_in(done: Done) -> list[str]:
-    """The command that undoes what was done."""
+    """Return the printed command that undoes a restore."""
     found = re.search(r"aeorsync (restore) (\S+) (--at) '([^']+)'", done.stdout.decode())
     assert found is not None
     return list(found.groups())
@@ -156,12 +156,12 @@ def test_a_program_gets_it_back_too(node: NodeProcess) -> None:
             client.read("/docs", at=today)
 
 
-# Snapshots, forks and what was deleted
+# Snapshots, forks and deleted files
 
 
 @pytest.fixture
 def empty(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[NodeProcess]:
-    """A node without a past, which the commands ask instead."""
+    """A node without history, which the commands use instead of the shared one."""
     assert run
     with NodeProcess(tmp_path / "empty") as node:
         monkeypatch.setenv("AEORSYNC_URL", node.url)

@@ -1,4 +1,4 @@
-"""What is said of a folder or of a node holds between real nodes."""
+"""Folder policies and node roles are enforced between real nodes."""
 
 import os
 from collections.abc import Iterator
@@ -16,17 +16,17 @@ from tests.support.people import Synced
 
 
 def say(node: NodeProcess, path: str, **said: Any) -> None:
-    """Say something of a folder."""
+    """Set the policy of a folder."""
     node.told("PUT", "/sync/policies", json={"path": path, **said})
 
 
 def knows(node: NodeProcess, path: str) -> bool:
-    """Whether a node has heard that a folder has a policy."""
+    """Whether a node has received the policy of a folder."""
     return path in {item["path"] for item in node.get("/sync/policies")["items"]}
 
 
 def diverged(node: NodeProcess) -> set[str]:
-    """What was changed on a node and stays there."""
+    """Return the paths whose local changes a policy withholds from other nodes."""
     return {item["path"] for item in node.get("/sync/diverged")["items"]}
 
 
@@ -145,14 +145,14 @@ def test_what_a_node_was_started_with_wins_and_all_others_know_it(tmp_path: Path
         ]
 
         assert b.ask("PUT", "/files/x", content=b"1").status_code == 403
-        for enabled in (False, True):  # by this, a request starts the link
+        for enabled in (False, True):  # this way, a request starts the peer connection
             b.change(a, enabled=enabled)
         a.put("/theirs")
         wait_until(lambda: b.read("/theirs"))
         assert b.link(a)["sync_status"]["last_error"] is None
 
 
-# A folder that some nodes keep can be read on all, whoever is away
+# Files stored on only some nodes are readable on all, even if one is offline
 
 
 SIZE = 20_000
@@ -166,7 +166,7 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
 
 
 def spread(nodes: Nodes, copies: int, bodies: dict[str, bytes]) -> None:
-    """Store files in a folder that so many nodes keep."""
+    """Store files in a folder whose policy requires this many copies."""
     nodes[0].told("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
     wait_until(lambda: all(knows(node, "/data/**") for node in nodes))
     for path, body in bodies.items():
@@ -218,7 +218,7 @@ def test_a_holder_with_packs_of_yesterday_has_its_share_again_before_one_dies(
 
 
 def is_placed(node: NodeProcess, *failed: NodeProcess) -> bool:
-    """Whether a node has all that it has to keep, without those that failed."""
+    """Whether a node has all the data assigned to it, given these failed nodes."""
     now = node.get("/sync/placement")
     is_known = len(now["items"]) == 2 and now["failed"] == [one.node_id for one in failed]
     return is_known and now["moves"]["is_complete"]

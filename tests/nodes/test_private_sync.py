@@ -1,4 +1,4 @@
-"""Private folders as a user keeps them with a real node, and as others meet them there."""
+"""Private folders synced with a real node, and how other clients and commands see them."""
 
 import io
 import os
@@ -40,7 +40,7 @@ def is_on_the_node(node, text):
 def test_two_homes_keep_a_folder_of_which_the_node_has_no_name_and_no_content(node, tmp_path):
     one = home(node, tmp_path, "one")
     (one.root / NAME).write_text(TEXT)
-    assert one.once("--private").returncode == 2  # nobody to ask
+    assert one.once("--private").returncode == 2  # no terminal to prompt for a passphrase
     with Terminal(one.command("--private"), one.environment) as terminal:
         terminal.await_text("(not shown): ")
         terminal.type("green meadow\n")
@@ -71,14 +71,14 @@ def test_two_homes_keep_a_folder_of_which_the_node_has_no_name_and_no_content(no
     assert not is_on_the_node(node, NAME)
     assert not is_on_the_node(node, TEXT)
 
-    # A plain home around the records does not send the key.
+    # A plain synced folder that contains the client state does not upload the key.
     around = home(node, tmp_path, "around")
     around.url += "-around"
     around.environment["XDG_STATE_HOME"] = str(shutil.copytree(one.state, around.root / "state"))
     assert FILE not in around.once().stdout
     assert not is_on_the_node(node, key.read_text())
 
-    # Whatever the node shows, and whatever was lost here, it does not become plain.
+    # The folder never falls back to plain sync, whatever the node or the client loses.
     for path in (tmp_path.name, f"{tmp_path.name}.private"):
         node.told("DELETE", f"/files/{path}", params={"recursive": "true"})
     (one.root / f"{NAME}-3").write_text(TEXT)

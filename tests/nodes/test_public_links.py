@@ -1,4 +1,4 @@
-"""Somebody shares from a shell, and people without a key come to any node."""
+"""A user creates public links in a shell, and visitors without a key use them on any node."""
 
 import subprocess
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`aeorsync put`, `get` and `cat`: where things go, what travels, what may happen."""
+"""`aeorsync put`, `get` and `cat`: destinations, transfers and failures."""
 
 import os
 import signal
@@ -20,20 +20,20 @@ FILM = 32_000_000
 
 @pytest.fixture
 def here(run, tmp_path):
-    """Where those are who `run` commands."""
+    """The working directory of the commands that `run` runs."""
     assert run
     return tmp_path / "here"
 
 
 @pytest.fixture
 def base(tmp_path):
-    """A folder there of which nobody else knows."""
+    """A server folder that no other test uses."""
     return f"/{tmp_path.name}"
 
 
 @pytest.fixture
 def wire(node, environment):
-    """The line of those who are begun by `begin`."""
+    """A relay between the node and the commands that `begin` starts."""
     with Relay(node.port) as relay:
         environment["AEORSYNC_URL"] = relay.url
         yield relay
@@ -325,7 +325,7 @@ def test_ctrl_c_ends_it_with_a_word(environment: dict[str, str]) -> None:
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, env=environment
     ) as process:
-        process.stdin.write(b"x" * 200_000)  # more than a pipe holds: it is reading by then
+        process.stdin.write(b"x" * 200_000)  # exceeds the pipe buffer, so put is reading
         process.stdin.flush()
         process.send_signal(signal.SIGINT)
 

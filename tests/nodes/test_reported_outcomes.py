@@ -26,7 +26,7 @@ def peer(node: NodeProcess, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 @pytest.fixture
 def linked(node: NodeProcess, peer: NodeProcess) -> Iterator[NodeProcess]:
-    """The other node; its links run again after the test."""
+    """The other node. Its peer connections are resumed after the test."""
     yield peer
     pause(node, peer, is_paused=False)
     await_links(node, peer)

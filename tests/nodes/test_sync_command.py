@@ -1,4 +1,4 @@
-"""`aeorsync sync` as a user calls it, with a real server."""
+"""`aeorsync sync` as a user runs it, against a real server."""
 
 import json
 import os
@@ -166,7 +166,7 @@ def test_a_yes_at_the_terminal_deletes_no_more_than_was_asked_about(
 
     def answer(question: str) -> bool:
         asked.append(re.findall(r"\d+ of 40", question)[0])
-        shutil.rmtree("d3", ignore_errors=True)  # while the person reads
+        shutil.rmtree("d3", ignore_errors=True)  # while the user reads the prompt
         return len(asked) != 2
 
     monkeypatch.setattr(keeper, "is_interactive", lambda: True)
@@ -305,7 +305,7 @@ def test_what_waited_for_a_name_comes_as_soon_as_the_name_is_free(two: Two) -> N
     assert not (one.root / "d/x").exists()
 
 
-# What befalls a folder that is kept for months
+# Events in the life of a long-running sync
 
 
 @pytest.fixture

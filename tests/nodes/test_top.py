@@ -1,4 +1,4 @@
-"""``aeorsync top`` shows a real cluster live, and does what its keys say."""
+"""``aeorsync top`` shows a real cluster live and responds to its key bindings."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -30,12 +30,12 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 @pytest.fixture(scope="module")
 def node(nodes: Pair) -> NodeProcess:
-    """The node that the commands ask."""
+    """The node that the commands connect to."""
     return nodes[0]
 
 
 def play(node: NodeProcess, work: Play) -> None:
-    """Let somebody look at the cluster of a node, and press keys."""
+    """Open the cluster view of a node, and run a scripted interaction with it."""
 
     async def look() -> None:
         view = ClusterView(Target(node.url, node.key))
@@ -74,7 +74,7 @@ def test_a_link_is_paused_and_resumed_by_a_key(node: NodeProcess) -> None:
 
 
 def conflict(node: NodeProcess, path: str) -> None:
-    """Have two people edit a file at once."""
+    """Create a conflict by two concurrent edits of a file."""
     url = f"/files{path}"
     base = node.ask("PUT", url, content=b"one").headers["etag"]
     node.told("PUT", url, content=b"two")

@@ -1,4 +1,4 @@
-"""A watching client waits for causes that can pass, shows them in its status, and resumes."""
+"""A watching client waits out temporary failures, shows them in its status, and resumes."""
 
 import asyncio
 import json
@@ -418,7 +418,7 @@ def test_a_client_without_file_descriptors_deletes_nothing_and_resumes(
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
     (laptop.root / "one").write_text("edited")
-    await_client(laptop, ClientState.NOT_RESPONDING)  # it cannot write its note
+    await_client(laptop, ClientState.NOT_RESPONDING)  # it cannot write its status file
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
     uploads(node, laptop, "two")
     wait_until(lambda: node.read(f"/{laptop.root.parent.name}/one") == b"edited")

@@ -1,4 +1,4 @@
-"""Snapshots, forks and what was given up or purged: through kills, and on both of a pair."""
+"""Snapshots, forks, and discarded or purged versions, across kills and between two nodes."""
 
 import os
 import shlex
@@ -119,7 +119,7 @@ def test_what_was_written_into_a_fork_while_it_was_promoted_elsewhere_is_not_los
 
 
 def said(node: NodeProcess, *words: str) -> str:
-    """What a person sees who runs a command on a terminal of 80 columns."""
+    """Return the output of a command on a terminal with 80 columns."""
     return aeorsync(*words, *node.asking, COLUMNS="80", NO_COLOR="1").stdout
 
 
@@ -145,7 +145,7 @@ def test_a_conflict_settled_while_a_node_was_down_is_taken_back_there(tmp_path: 
         wait_until(lambda: a.read(path) == b.read(path) == given)
         assert a.get("/sync/conflicts")["items"] == b.get("/sync/conflicts")["items"] == []
 
-        # A node that came later has never had the bytes, and gets them from the others.
+        # A node that joined later never had the data, and fetches it from its peers.
         with a.admit(tmp_path / "c") as c:
             await_links(c)
             settle(a, c)
@@ -167,7 +167,7 @@ def node(nodes: Pair) -> NodeProcess:
 
 
 def traces(folder: Path) -> list[str]:
-    """Files that have a part of the secret, or one of its names."""
+    """Return the files that contain a part of the secret, or one of its hashes."""
     names = [n for one in (SECRET, OLDER) for n in (one[:40], content_hash(one), chunk_id(one))]
     sought = [*names, *(name.hex().encode() for name in names)]
     files = [path for path in folder.rglob("*") if path.is_file()]
