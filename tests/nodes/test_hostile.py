@@ -71,7 +71,7 @@ BAD_LINES = {
 
 @pytest.mark.usefixtures("unchanged")
 @pytest.mark.parametrize("name", BAD_LINES)
-def test_a_malformed_request_is_refused_at_once(node: NodeProcess, name: str) -> None:
+def test_malformed_request_is_rejected_immediately(node: NodeProcess, name: str) -> None:
     assert status_of(say(node, BAD_LINES[name])) == 400
 
 
@@ -94,7 +94,7 @@ BAD_FRAMING = {
 
 @pytest.mark.usefixtures("unchanged")
 @pytest.mark.parametrize("name", BAD_FRAMING)
-def test_no_second_request_hides_in_a_body(node: NodeProcess, name: str) -> None:
+def test_request_smuggling_through_bad_framing_is_rejected(node: NodeProcess, name: str) -> None:
     fields, body = BAD_FRAMING[name]
     hidden = head(node, "PUT /files/hidden", "Content-Length: 1") + b"1"
     assert status_of(say(node, head(node, "PUT /files/n", *fields) + body + hidden)) == 400
@@ -124,7 +124,7 @@ def test_applied_write_is_not_reported_as_rejected(
 
 @pytest.mark.usefixtures("unchanged")
 @pytest.mark.parametrize(("path", "expected"), [("a/../b", 400), ("\uff0eaeordb-system", 404)])
-def test_a_bad_path_is_refused_wherever_one_is_taken(
+def test_bad_path_is_rejected_by_every_route_that_accepts_a_path(
     client: httpx.Client, path: str, expected: int
 ) -> None:
     end = quote(path).replace(".", "%2E")  # otherwise our own client would normalize it
@@ -177,7 +177,7 @@ def test_json_made_to_break_parsers_is_refused(client: httpx.Client, body: str) 
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_what_is_no_whole_number_is_refused(client: httpx.Client) -> None:
+def test_non_integer_numbers_are_rejected(client: httpx.Client) -> None:
     for url, field in (("clock", "t0"), ("diff", "node_id"), ("wake", "node_id")):
         for number in ("1.5", "true", "NaN", "9" * 5000):
             answer = client.post(f"/sync/{url}", content=f'{{"{field}": {number}}}')
@@ -185,7 +185,7 @@ def test_what_is_no_whole_number_is_refused(client: httpx.Client) -> None:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_a_forged_token_or_a_key_that_is_nearly_right_opens_nothing(
+def test_forged_token_or_nearly_correct_key_is_rejected(
     node: NodeProcess, client: httpx.Client
 ) -> None:
     del client.headers["Authorization"]
@@ -202,7 +202,7 @@ def status(node: NodeProcess, token: str, request: str) -> int:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_a_sync_token_opens_sync_and_nothing_else(node: NodeProcess) -> None:
+def test_sync_token_grants_access_only_to_sync_routes(node: NodeProcess) -> None:
     peer, user = peer_token(node), peer_token(node, uuid4())
     assert status(node, peer, "POST /sync/diff") == 200
     for request in ("GET /files/f", "PUT /files/n", "GET /system/events", "POST /sync/join"):
@@ -228,7 +228,7 @@ def test_a_made_up_etag_writes_nothing(client: httpx.Client) -> None:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_chunks_are_not_asked_for_in_endless_lists(
+def test_oversized_chunk_request_is_rejected(
     node: NodeProcess, client: httpx.Client
 ) -> None:
     many = MAX_CHUNK_HASHES + 1
