@@ -100,7 +100,7 @@ def test_request_without_an_http_version_never_gets_a_bare_body(node: NodeProces
 
 @pytest.mark.usefixtures("unchanged")
 @pytest.mark.parametrize("name", SHAPES)
-def test_an_odd_request_is_answered_once_and_plainly(node: NodeProcess, name: str) -> None:
+def test_unusual_request_gets_exactly_one_response(node: NodeProcess, name: str) -> None:
     data, expected = SHAPES[name]
     answer = say(node, data)
     assert len(statuses(answer)) == 1, answer
@@ -206,7 +206,7 @@ def bombs() -> Iterator[tuple[str, bytes]]:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_nothing_unpacks_to_more_than_it_may(node: NodeProcess, client: httpx.Client) -> None:
+def test_decompression_bombs_are_rejected(node: NodeProcess, client: httpx.Client) -> None:
     before = memory_of(node)
     for path, body in bombs():
         reply = client.post(path, content=body, headers=FRAMED)
@@ -248,7 +248,7 @@ def test_a_vector_with_a_hundred_thousand_members_is_refused(client: httpx.Clien
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_a_name_that_is_said_twice_and_a_number_beyond_all_are_refused(
+def test_duplicate_json_keys_and_out_of_range_numbers_are_rejected(
     client: httpx.Client,
 ) -> None:
     for body in (
@@ -291,7 +291,7 @@ def test_range_request_is_served_exactly_or_rejected(node: NodeProcess, text: st
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_a_cursor_of_another_node_starts_again(client: httpx.Client, tmp_path: Path) -> None:
+def test_cursor_from_another_node_restarts_the_listing(client: httpx.Client, tmp_path: Path) -> None:
     accept = {"Accept": FRAMES_TYPE}
     whole = client.post("/sync/diff", json={}, headers=accept).content
     with NodeProcess(tmp_path / "b") as other, other.client() as theirs:
