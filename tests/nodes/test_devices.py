@@ -127,7 +127,7 @@ def invited(node: NodeProcess, **body: Any) -> str:
     return str(node.post("/invitations", path="/notes", **body)["code"])
 
 
-def test_a_bare_machine_and_a_second_one_have_the_same_notes(machine: Make) -> None:
+def test_invite_and_accept_sync_a_folder_between_two_fresh_machines(machine: Make) -> None:
     first = machine("nas", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\n")
     second = machine("laptop", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\nexit 1\n")
     notes, others = first.with_notes(), second.home / "notes"
@@ -147,7 +147,7 @@ def test_a_bare_machine_and_a_second_one_have_the_same_notes(machine: Make) -> N
     wait_until((others / "three.txt").exists)
 
 
-def test_what_programs_get_and_what_is_stored(machine: Make, nas: NodeProcess) -> None:
+def test_accept_reports_its_result_as_json_and_stores_the_login(machine: Make, nas: NodeProcess) -> None:
     laptop, folder = machine("laptop"), "notes"
     place = laptop.home / folder
     got = laptop.ask("accept", nas.url, invited(nas, may_write=False), str(place))
@@ -170,7 +170,7 @@ def test_what_programs_get_and_what_is_stored(machine: Make, nas: NodeProcess) -
     laptop.run(*words)
 
 
-def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_server(
+def test_configured_folder_accepts_a_new_address_of_its_cluster_but_no_other_server(
     machine: Make, nas: NodeProcess, tmp_path: Path
 ) -> None:
     laptop = machine("laptop")
@@ -194,7 +194,7 @@ def test_a_listed_folder_gets_a_new_address_of_its_cluster_and_never_another_ser
     assert f'remote = "{moved}/notes"' in files[0].read_text()
 
 
-def test_a_service_that_holds_the_folder_begins_anew_with_the_new_address(
+def test_running_service_restarts_with_the_new_address(
     machine: Make, nas: NodeProcess
 ) -> None:
     laptop = machine("laptop", systemctl=SYSTEMCTL)
@@ -206,7 +206,7 @@ def test_a_service_that_holds_the_folder_begins_anew_with_the_new_address(
     assert (laptop.home / "asked").read_text().count("restart") == 2
 
 
-def test_who_invites_does_not_choose_what_of_a_home_is_sent_or_written(
+def test_inviter_cannot_choose_which_local_folder_is_synced(
     machine: Make, nas: NodeProcess
 ) -> None:
     laptop = machine("laptop")
@@ -258,7 +258,7 @@ def test_accept_does_not_ask_about_a_named_folder_that_has_nothing_to_upload(
         assert (laptop.home / name / "a.txt").read_text() == "a"
 
 
-def test_invite_asks_about_an_empty_folder_of_the_node_only_if_it_is_public(
+def test_invite_asks_about_an_empty_server_folder_only_if_it_is_public(
     machine: Make, nas: NodeProcess
 ) -> None:
     first = machine("nas")
@@ -299,7 +299,7 @@ def test_the_printed_command_quotes_the_address(nas: NodeProcess) -> None:
     assert f"--join '{address}' " in made["command"]
 
 
-def test_what_is_wrong_is_said_before_the_code_is_lost(machine: Make, nas: NodeProcess) -> None:
+def test_accept_reports_mistakes_before_the_code_is_used_up(machine: Make, nas: NodeProcess) -> None:
     laptop, text = machine("laptop"), invited(nas)
     other = f"{text.partition('-')[0]}-zoo-zoo"
     said = laptop.run("accept", "nowhere.invalid", "7-rivr-lamp", code=Exit.USAGE)
@@ -315,7 +315,7 @@ def test_what_is_wrong_is_said_before_the_code_is_lost(machine: Make, nas: NodeP
     assert not (laptop.home / ".config/aeorsync/profiles.json").exists()
 
 
-def test_without_systemd_cron_keeps_the_folder(machine: Make, nas: NodeProcess) -> None:
+def test_without_systemd_cron_keeps_the_folder_in_sync(machine: Make, nas: NodeProcess) -> None:
     laptop = machine("laptop", crontab=CRONTAB, systemctl="#!/bin/bash\nexit 1\n")
     (laptop.home / "crontab").write_text("0 1 * * * mine\n")
     place = laptop.home / "100% notes"
@@ -340,7 +340,7 @@ def test_a_code_logs_in_and_lets_a_node_join(
         b.restart()  # the code is used up, and no longer needed
 
 
-def test_who_invites_sees_who_came(machine: Make, nas: NodeProcess) -> None:
+def test_invite_reports_the_device_that_accepted(machine: Make, nas: NodeProcess) -> None:
     first, laptop = machine("nas"), machine("laptop")
     login = {"AEORSYNC_URL": nas.url, "AEORSYNC_KEY": nas.key or ""}
     laptop.run("login", nas.url, "--key", invited(nas))
@@ -357,7 +357,7 @@ def test_who_invites_sees_who_came(machine: Make, nas: NodeProcess) -> None:
         assert terminal.await_end() == 0
 
 
-def test_the_code_comes_through_a_pipe_while_it_can_be_used(
+def test_piped_invite_prints_the_code_while_it_is_still_valid(
     machine: Make, nas: NodeProcess
 ) -> None:
     first, laptop = machine("nas"), machine("laptop")
@@ -377,7 +377,7 @@ def test_the_code_comes_through_a_pipe_while_it_can_be_used(
             one.kill()
 
 
-def test_what_is_shown_works_on_another_machine_as_it_is(machine: Make, hosts: HostsApart) -> None:
+def test_printed_accept_command_works_unchanged_on_another_machine(machine: Make, hosts: HostsApart) -> None:
     programs = {"systemctl": SYSTEMCTL, "loginctl": "#!/bin/bash\n"}
     first, second = machine("nas", **programs), machine("laptop", **programs)
     notes = first.with_notes()
@@ -417,7 +417,7 @@ def test_without_a_service_the_command_runs_the_node_until_it_is_stopped(machine
     assert "No response from" in said
 
 
-def test_a_name_that_is_here_and_there_is_decided_by_who_writes_it(
+def test_invite_needs_a_path_or_url_for_a_name_that_is_both_local_and_remote(
     machine: Make, nas: NodeProcess
 ) -> None:
     first = machine("nas")
@@ -450,7 +450,7 @@ def test_two_folders_of_one_name_are_not_mixed(machine: Make, nas: NodeProcess) 
     assert nas.read("/papers/work") is None
 
 
-def test_invite_said_again_does_what_was_left_undone(machine: Make, nas: NodeProcess) -> None:
+def test_repeated_invite_completes_the_remaining_steps(machine: Make, nas: NodeProcess) -> None:
     first = machine("nas", systemctl=SYSTEMCTL)
     first.log_in(nas)
     (first.home / "films").mkdir()
@@ -461,7 +461,7 @@ def test_invite_said_again_does_what_was_left_undone(machine: Make, nas: NodePro
     assert (first.home / ".config/systemd/user/aeorsync-sync.service").exists()
 
 
-def test_a_node_that_is_off_is_not_replaced_and_hinders_no_other(
+def test_offline_node_is_not_replaced_and_does_not_block_invites_to_another(
     machine: Make, nas: NodeProcess
 ) -> None:
     first = machine("nas", systemctl=SYSTEMCTL)
@@ -474,5 +474,5 @@ def test_a_node_that_is_off_is_not_replaced_and_hinders_no_other(
     assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"
 
 
-def test_a_node_that_listens_on_loopback_invites_to_no_other_address(node: NodeProcess) -> None:
+def test_node_on_loopback_puts_only_its_loopback_url_in_invitations(node: NodeProcess) -> None:
     assert node.told("POST", "/invitations", json={"is_for_node": True})["url"] == node.url
