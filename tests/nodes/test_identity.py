@@ -26,7 +26,7 @@ def new_key(folder: Path) -> Path:
     return folder / "new.key"
 
 
-def test_a_volume_that_is_not_mounted_makes_no_cluster_of_its_own(tmp_path: Path) -> None:
+def test_unmounted_identity_volume_does_not_create_a_new_cluster(tmp_path: Path) -> None:
     data, volume = tmp_path / "data", tmp_path / "volume"
     volume.mkdir()
     auth = ("--auth", f"file://{volume / 'identity'}")
@@ -46,7 +46,7 @@ def test_a_volume_that_is_not_mounted_makes_no_cluster_of_its_own(tmp_path: Path
 
 
 @pytest.mark.parametrize("late", ["keys", "data"])
-def test_a_service_starts_once_its_volumes_are_there(tmp_path: Path, late: str) -> None:
+def test_service_starts_once_its_volumes_are_mounted(tmp_path: Path, late: str) -> None:
     for name in ("keys", "data"):
         (tmp_path / name).mkdir()
     data, auth = tmp_path / "data" / "node", ("--auth", f"file://{tmp_path}/keys/identity")
@@ -67,7 +67,7 @@ def _is_ready(url: str) -> bool:
         return False
 
 
-def test_a_node_gets_an_identity_file_with_the_key_that_it_has(tmp_path: Path) -> None:
+def test_existing_signing_key_can_be_imported_into_an_identity_file(tmp_path: Path) -> None:
     data, auth = tmp_path / "data", ("--auth", f"file://{tmp_path / 'identity'}")
     with NodeProcess(data) as node:
         key = node.key
@@ -80,7 +80,7 @@ def test_a_node_gets_an_identity_file_with_the_key_that_it_has(tmp_path: Path) -
     assert "cuts off logins and peers" in refused(other.data, *auth)
 
 
-def test_a_node_with_a_new_key_asks_nobody_for_the_old_one(tmp_path: Path) -> None:
+def test_node_with_an_imported_key_does_not_fetch_the_old_key_by_joining(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):  # the second node permanently has --join in its settings
         a.stop()
         b.stop()
@@ -125,7 +125,7 @@ def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: 
         assert new["root_key"] not in a.log + b.log + done.stderr
 
 
-def test_the_file_with_the_root_key_has_the_new_one_or_stays_away(tmp_path: Path) -> None:
+def test_reset_updates_the_root_key_file_only_if_it_exists(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
         node.stop()
         file = node.data / "root.key"
@@ -137,7 +137,7 @@ def test_the_file_with_the_root_key_has_the_new_one_or_stays_away(tmp_path: Path
         assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_no_root_key_is_replaced_unasked_and_no_node_is_made_for_one(tmp_path: Path) -> None:
+def test_reset_needs_confirmation_and_never_creates_a_data_folder(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a") as node:
         node.stop()
         for flags in ((), ("--json",)):
@@ -171,7 +171,7 @@ def health(node: NodeProcess) -> str:
     return node.get("/system/health")["status"]
 
 
-def test_the_key_of_the_cluster_is_told_from_each_start_on_until_it_is_gone(
+def test_exposed_signing_key_is_reported_until_it_is_purged(
     node: NodeProcess, run: Run
 ) -> None:
     key = {
@@ -200,7 +200,7 @@ def test_the_key_of_the_cluster_is_told_from_each_start_on_until_it_is_gone(
     assert run("cat", "/work/signing.key").stdout == b"somebody else's"
 
 
-def test_once_the_key_was_replaced_it_is_only_a_file_to_remove(
+def test_exposed_key_is_harmless_after_the_signing_key_is_replaced(
     node: NodeProcess, run: Run, tmp_path: Path
 ) -> None:
     wait_until(lambda: any(key["is_valid"] for key in exposed(node)))
@@ -215,7 +215,7 @@ def test_once_the_key_was_replaced_it_is_only_a_file_to_remove(
     assert json.loads(run("status", "--json").stdout)["exposed_keys"] == [key]
 
 
-def test_a_root_key_is_told_while_it_is_good(node: NodeProcess, run: Run) -> None:
+def test_exposed_root_key_is_reported_as_valid_until_it_is_reset(node: NodeProcess, run: Run) -> None:
     run("put", "-", "/elsewhere/root.key", give=f"{node.key}\n".encode())
 
     def is_told() -> list[bool]:
@@ -228,7 +228,7 @@ def test_a_root_key_is_told_while_it_is_good(node: NodeProcess, run: Run) -> Non
     wait_until(lambda: is_told() == [False])
 
 
-def test_a_data_folder_in_a_folder_that_is_kept_is_warned_of(tmp_path: Path) -> None:
+def test_data_folder_inside_a_synced_folder_causes_a_warning(tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     notes.mkdir()
     state = {"XDG_STATE_HOME": str(tmp_path / "state")}
