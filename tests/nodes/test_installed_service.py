@@ -74,7 +74,7 @@ def test_each_folder_gets_its_own_new_login_after_a_reinstall(
 
 
 @pytest.mark.parametrize("manager", MANAGERS)
-def test_the_service_gets_proxy_and_certificate_variables_and_the_password_stays_secret(
+def test_service_inherits_proxy_and_ca_variables_and_keeps_the_password_secret(
     machine: Make, tmp_path: Path, manager: str
 ) -> None:
     laptop = machine("laptop", **MANAGERS[manager])
@@ -119,7 +119,7 @@ def test_accept_reports_the_reason_of_a_service_that_cannot_sync(
     assert "stays in sync" not in said
 
 
-def test_invite_gives_a_service_that_cannot_reach_its_server_the_proxy_it_lacks(
+def test_invite_adds_the_missing_proxy_to_a_service_that_cannot_reach_its_server(
     machine: Make, tmp_path: Path
 ) -> None:
     laptop = machine("laptop", systemctl=SYSTEMCTL)
@@ -154,7 +154,7 @@ def test_invite_shows_the_log_of_a_service_that_does_not_start_and_no_code(
     assert "aeorsync accept" not in said
 
 
-def test_a_watcher_in_a_terminal_does_not_pass_for_the_service(
+def test_watcher_in_a_terminal_is_not_mistaken_for_the_service(
     machine: Make, nas: NodeProcess
 ) -> None:
     laptop = machine("laptop", systemctl=SYSTEMCTL)
