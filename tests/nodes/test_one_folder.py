@@ -28,7 +28,7 @@ def also(one: FolderProcess, root: Path, path: str) -> FolderProcess:
     return other
 
 
-def test_of_two_users_who_keep_one_shared_folder_the_second_is_told_who_keeps_it(
+def test_second_user_of_a_shared_folder_is_told_who_already_syncs_it(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     shared = tmp_path / "shared"
@@ -56,7 +56,7 @@ def test_of_two_users_who_keep_one_shared_folder_the_second_is_told_who_keeps_it
     assert bob.once().returncode == 0
 
 
-def test_a_folder_that_was_renamed_goes_on_under_its_new_name(
+def test_renamed_folder_continues_syncing_under_its_new_name(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     ada = keeps(node, tmp_path, "ada", tmp_path / "docs", "/docs")
@@ -105,7 +105,7 @@ def test_a_copy_under_another_name_is_merged_like_on_a_first_pass(
     assert {path.name for path in ada.root.iterdir()} == {"a", "b"}
 
 
-def test_folders_that_would_copy_each_other_without_end_are_refused(
+def test_folders_that_would_copy_each_other_endlessly_are_refused(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     home = tmp_path / "home"
@@ -156,7 +156,7 @@ def test_folders_of_two_users_that_would_copy_each_other_are_refused(
     assert inner.once().returncode == 0
 
 
-def test_a_folder_in_another_one_that_does_no_harm_goes_on(
+def test_harmless_nested_folders_keep_syncing(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     home = tmp_path / "home"
@@ -179,7 +179,7 @@ def test_a_folder_in_another_one_that_does_no_harm_goes_on(
     assert outer.once().returncode == 31
 
 
-def test_a_whole_home_is_kept_with_a_node_in_it_and_then_there_is_rest(
+def test_home_directory_that_contains_a_node_syncs_and_becomes_idle(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     home = keeps(node, tmp_path, "home", tmp_path / "home", "/home")
@@ -215,7 +215,7 @@ def _sent(node: NodeProcess, work: Path, name: str) -> bool:
     return node.ask("GET", f"/files/{work.name}/home/{name}").status_code == 200
 
 
-def test_a_disk_that_comes_and_goes_while_the_folder_is_watched_changes_nothing_for_others(
+def test_disk_mounted_inside_a_watched_folder_changes_nothing_for_other_clients(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     ada = keeps(node, tmp_path, "ada", tmp_path / "docs", "/home")
