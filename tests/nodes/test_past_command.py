@@ -46,7 +46,7 @@ def command_in(done: Done) -> list[str]:
     return list(found.groups())
 
 
-def test_the_text_of_yesterday_is_found_compared_and_brought_back(run: Run) -> None:
+def test_version_from_yesterday_is_found_compared_and_restored(run: Run) -> None:
     path = "/docs/plan.txt"
     lines = run("history", path).stdout.decode().splitlines()
     assert [line.split()[0] for line in lines[1:6:2]] == ["today", "today", "yesterday"]
@@ -69,7 +69,7 @@ def test_the_text_of_yesterday_is_found_compared_and_brought_back(run: Run) -> N
     assert run("cat", path).stdout == b"first\nof now\n"
 
 
-def test_a_folder_is_shown_and_then_made_what_it_was(run: Run) -> None:
+def test_folder_restore_is_previewed_applied_and_undone(run: Run) -> None:
     folder = "/docs/tried"
     names = [one["name"] for one in told(run("ls", folder, "--json"))["items"]]
     assert names == ["new.txt", "plan.txt", "same.txt"]
@@ -85,7 +85,7 @@ def test_a_folder_is_shown_and_then_made_what_it_was(run: Run) -> None:
     assert names == [one["name"] for one in told(run("ls", folder, "--json"))["items"]]
 
 
-def test_a_folder_is_fetched_as_it_was_also_after_it_was_renamed(run: Run, tmp_path: Path) -> None:
+def test_past_state_of_a_folder_is_downloaded_even_after_a_rename(run: Run, tmp_path: Path) -> None:
     run("mv", "/docs/tried", "/moved")
     run("put", "-", "/moved/plan.txt", give=b"edited\n")
     for folder in ("/moved", "/docs/tried"):
@@ -102,7 +102,7 @@ def test_a_folder_is_fetched_as_it_was_also_after_it_was_renamed(run: Run, tmp_p
 
 
 @pytest.mark.parametrize("step", ["list_remote_folder", "create_target_folder"])
-def test_what_is_written_while_a_folder_is_fetched_is_not_taken_for_its_past(
+def test_concurrent_writes_are_excluded_from_a_point_in_time_download(
     run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
     folder, real = f"/raced-{step}", getattr(get, step)
@@ -121,7 +121,7 @@ def test_what_is_written_while_a_folder_is_fetched_is_not_taken_for_its_past(
     assert {one.name: one.read_bytes() for one in Path("then").iterdir()} == {"a": b"then"}
 
 
-def test_one_file_is_never_deleted_by_asking_for_its_past(run: Run) -> None:
+def test_restoring_a_file_to_a_time_before_it_existed_does_not_delete_it(run: Run) -> None:
     run("put", "-", "/late", give=b"late")
     for words in (("restore",), ("cat",), ("diff",)):
         done = run(*words, "/late", "--at", "yesterday", code=Exit.NOT_FOUND)
@@ -132,7 +132,7 @@ def test_one_file_is_never_deleted_by_asking_for_its_past(run: Run) -> None:
     run("cat", "/late", "--at", "yesterday", "--version", "1-1", code=Exit.USAGE)
 
 
-def test_a_program_gets_it_back_too(node: NodeProcess) -> None:
+def test_library_reads_and_restores_a_deleted_version(node: NodeProcess) -> None:
     path = "/docs/x"
     today = datetime.combine(datetime.now().date(), datetime.min.time())  # noqa: DTZ005
     with Client(node.url, node.key) as client:
@@ -183,7 +183,7 @@ def test_changes_are_tried_in_a_fork(run: Run) -> None:
     assert told(run("fork", "list", "--json"))["items"] == []
 
 
-def test_the_past_is_looked_at_and_brought_back(run: Run) -> None:
+def test_snapshot_version_is_read_and_restored(run: Run) -> None:
     run("put", "-", "/past/a", give=b"old")
     run("snapshot", "create", "then")
     run("put", "-", "/past/a", give=b"new")
@@ -199,7 +199,7 @@ def test_the_past_is_looked_at_and_brought_back(run: Run) -> None:
     run("restore", "/past/a", "--version", "x", "--snapshot", "then", code=Exit.USAGE)
 
 
-def test_a_folder_that_was_deleted_comes_back_by_one_command(run: Run) -> None:
+def test_deleted_folder_is_restored_by_one_command(run: Run) -> None:
     for name in ("a", "sub/b"):
         run("put", "-", f"/whole/{name}", give=name.encode())
     run("rm", "-r", "/whole", "--yes")
@@ -220,7 +220,7 @@ def test_the_history_of_a_deleted_folder_tells_how_to_get_it_back(
     assert b"nothing is known" in run("history", "/never", code=Exit.NOT_FOUND).stderr
 
 
-def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: NodeProcess) -> None:
+def test_snapshots_are_created_listed_restored_and_deleted(run: Run, empty: NodeProcess) -> None:
     def said(*words: str) -> str:
         return run("snapshots", *words).stdout.decode()
 
@@ -252,7 +252,7 @@ def test_snapshots_are_made_shown_brought_back_and_forgotten(run: Run, empty: No
 @pytest.mark.parametrize(
     ("kind", "words"), [("snapshots", "snapshots delete"), ("forks", "fork abandon")]
 )
-def test_what_is_final_is_asked_at_a_terminal(
+def test_irreversible_deletions_ask_for_confirmation_on_a_terminal(
     node: NodeProcess, environment: dict[str, str], kind: str, words: str
 ) -> None:
     node.post(f"/versions/{kind}", name="final")
