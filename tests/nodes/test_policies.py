@@ -30,7 +30,7 @@ def diverged(node: NodeProcess) -> set[str]:
     return {item["path"] for item in node.get("/sync/diverged")["items"]}
 
 
-def test_only_writers_change_a_folder_and_who_becomes_one_brings_what_it_has(
+def test_only_writers_replicate_changes_and_a_new_writer_sends_its_earlier_ones(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path, *SOON) as (a, b):
@@ -55,7 +55,7 @@ def test_only_writers_change_a_folder_and_who_becomes_one_brings_what_it_has(
         assert a.paths() == b.paths()
 
 
-def test_a_replica_gives_nothing_until_it_is_none_and_no_folder_carries_it(tmp_path: Path) -> None:
+def test_replica_only_changes_do_not_spread_even_through_a_synced_folder(tmp_path: Path) -> None:
     with pair(tmp_path, *SOON) as (a, b):
         for name in ("keep", "gone", "edited"):
             a.put(f"/n/{name}")
@@ -80,7 +80,7 @@ def test_a_replica_gives_nothing_until_it_is_none_and_no_folder_carries_it(tmp_p
         wait_until(lambda: a.read("/n/new"))
 
 
-def test_what_a_new_node_cannot_have_since_its_only_writer_is_gone_is_said_with_what_to_do(
+def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gone(
     run: Run, tmp_path: Path
 ) -> None:
     with (
@@ -106,7 +106,7 @@ def test_what_a_new_node_cannot_have_since_its_only_writer_is_gone_is_said_with_
             assert "/photos" not in run("cluster", "status", *there).stdout.decode()
 
 
-def test_a_person_says_what_holds_in_a_folder(run: Run, node: NodeProcess) -> None:
+def test_policies_are_set_listed_and_removed_by_commands(run: Run, node: NodeProcess) -> None:
     shown = run("policies", "set", "/photos", "--writers", str(node.node_id)).stdout.decode()
     assert "/photos/**" in shown
     run("policies", "set", "/photos/", "--conflicts", "newest", "--consistency", "quorum")
@@ -131,7 +131,7 @@ def test_a_person_says_what_holds_in_a_folder(run: Run, node: NodeProcess) -> No
     assert b"No policies" in run("policies", "list").stdout
 
 
-def test_what_a_node_was_started_with_wins_and_all_others_know_it(tmp_path: Path) -> None:
+def test_role_given_at_startup_cannot_be_overridden_and_is_known_to_peers(tmp_path: Path) -> None:
     closed = ("--reject-local-writes", "on")
     with NodeProcess(tmp_path / "a") as a, a.admit(tmp_path / "b", *closed) as b:
         wait_until(lambda: a.members().get(b.node_id, {}).get("reject_local_writes"))
@@ -188,7 +188,7 @@ def serves(node: NodeProcess, bodies: dict[str, bytes]) -> bool:
     return {path: node.read(path) for path in bodies} == bodies
 
 
-def test_two_of_three_nodes_keep_each_file_and_all_can_read_it(nodes: Nodes) -> None:
+def test_two_of_three_nodes_store_each_file_and_all_can_read_it(nodes: Nodes) -> None:
     large = os.urandom(2_500_000)
     bodies = some_files(20) | {"/data/large": large}
     spread(nodes, 2, bodies)
@@ -203,7 +203,7 @@ def test_two_of_three_nodes_keep_each_file_and_all_can_read_it(nodes: Nodes) -> 
     assert serves(nodes[1], bodies)
 
 
-def test_a_holder_with_packs_of_yesterday_has_its_share_again_before_one_dies(
+def test_node_with_old_packs_refetches_its_share_before_it_is_ready(
     nodes: Nodes,
 ) -> None:
     first, _, third = nodes
@@ -224,7 +224,7 @@ def is_placed(node: NodeProcess, *failed: NodeProcess) -> bool:
     return is_known and now["moves"]["is_complete"]
 
 
-def test_others_take_over_what_a_node_kept_that_is_away(nodes: Nodes) -> None:
+def test_other_nodes_take_over_the_files_of_a_failed_node(nodes: Nodes) -> None:
     first, second, third = nodes
     bodies = some_files(16)
     spread(nodes, 2, bodies)
@@ -243,7 +243,7 @@ def test_others_take_over_what_a_node_kept_that_is_away(nodes: Nodes) -> None:
     assert serves(second, bodies)
 
 
-def test_an_export_that_needs_a_node_which_is_away_sends_nothing(nodes: Nodes) -> None:
+def test_export_that_needs_an_offline_node_sends_nothing(nodes: Nodes) -> None:
     first, _, third = nodes
     spread(nodes, 1, some_files(40))
     wait_until(lambda: all(map(is_placed, nodes)))
