@@ -37,7 +37,7 @@ def is_on_the_node(node, text):
     return any(text.encode() in file.read_bytes() for file in files if file.is_file())
 
 
-def test_two_homes_keep_a_folder_of_which_the_node_has_no_name_and_no_content(node, tmp_path):
+def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_path):
     one = home(node, tmp_path, "one")
     (one.root / NAME).write_text(TEXT)
     assert one.once("--private").returncode == 2  # no terminal to prompt for a passphrase
@@ -88,7 +88,7 @@ def test_two_homes_keep_a_folder_of_which_the_node_has_no_name_and_no_content(no
     assert not is_on_the_node(node, NAME)
 
 
-def test_a_plain_folder_is_moved_away_before_its_home_becomes_private(node, tmp_path):
+def test_plain_server_folder_must_be_moved_away_before_a_private_sync(node, tmp_path):
     one, root = home(node, tmp_path, "one", "green meadow"), f"/{tmp_path.name}"
     (one.root / "plain").write_text("for all to see")
     assert one.once().returncode == 0
@@ -145,7 +145,7 @@ def test_the_second_reader_reads_what_the_client_wrote(node: NodeProcess, tmp_pa
     assert (bool(folder.deleted_at("gone.txt")), folder.deleted_at("empty")) == (True, None)
 
 
-def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
+def test_server_side_restores_skip_a_private_folder_and_report_it(
     tmp_path: Path,
 ) -> None:
     with NodeProcess(tmp_path / "node") as node:
@@ -177,7 +177,7 @@ def test_restores_on_the_node_say_that_it_stays_and_its_home_sees_no_forgery(
         assert (one.root / "a.txt").read_text() == "tuesday"
 
 
-def test_it_is_asked_for_while_a_file_comes_through_standard_input(node, environment):
+def test_passphrase_is_prompted_for_while_a_file_is_piped_to_standard_input(node, environment):
     with Client(node.url, node.key) as client:
         client.make_private("/diary", passphrase="open sesame")
         line = f"echo text | {shlex.join(COMMAND)} put - /diary/a"
