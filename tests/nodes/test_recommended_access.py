@@ -22,7 +22,7 @@ from tests.support.stretching import quick_stretch
 __all__ = ["diary", "plain", "quick_stretch", "there"]
 
 
-def test_only_the_invited_computer_is_shut_out_although_another_has_its_name(
+def test_recommended_revoke_affects_only_the_invited_computer_despite_equal_names(
     run: Run, node: NodeProcess, there: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node.put("/shared/plan")
@@ -42,7 +42,7 @@ def test_only_the_invited_computer_is_shut_out_although_another_has_its_name(
     run("cat", "/shared/plan", *there, "--profile", "second", code=Exit.NODE_REFUSED)
 
 
-def test_an_unknown_or_replaced_certificate_authority_is_trusted_after_the_recommended_login(
+def test_recommended_login_trusts_an_unknown_or_replaced_certificate_authority(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("AEORSYNC_KEY")
@@ -95,7 +95,7 @@ def test_a_fork_that_blocks_a_conversion_is_promoted_by_the_recommended_command(
     assert node.read(f"{plain}/draft") is None
 
 
-def test_a_changed_passphrase_is_followed_by_a_new_key_by_the_recommended_command(
+def test_recommended_command_renews_the_key_after_a_passphrase_change(
     run: Run, diary: str, there: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = run("private", "path", f"{diary}/monday", *there).stdout
