@@ -10,7 +10,7 @@ from tests.support.ports import NOBODY
 from tests.support.terminal import Terminal
 
 
-def test_a_pipe_gives_commands_and_groups_and_gets_the_code_of_the_last_failure(run: Run) -> None:
+def test_piped_commands_run_and_the_exit_code_is_that_of_the_last_failure(run: Run) -> None:
     lines = (
         "mkdir '/a b' /c\ncluster\nstatus --json\naeorsync ls /\nexit\nls /none\n# done\nls /\n"
     )
@@ -32,7 +32,7 @@ def test_a_pipe_gives_commands_and_groups_and_gets_the_code_of_the_last_failure(
     ],
     ids=["quote", "content", "key", "shell", "typo"],
 )
-def test_what_a_line_cannot_mean_is_refused_and_the_next_one_runs(
+def test_invalid_line_is_refused_and_the_next_one_runs(
     run: Run, line: str, code: int, told: str
 ) -> None:
     done = run("shell", give=f"{line}\nhash --help\n".encode(), code=code)
@@ -40,7 +40,7 @@ def test_what_a_line_cannot_mean_is_refused_and_the_next_one_runs(
     assert b"Usage: aeorsync hash" in done.stdout
 
 
-def test_the_options_of_the_shell_are_those_of_its_commands(run: Run) -> None:
+def test_shell_options_apply_to_its_commands(run: Run) -> None:
     done = run("shell", "--url", NOBODY, give=b"ls /\n", code=10)
     assert NOBODY.encode() in done.stderr
 
