@@ -43,7 +43,7 @@ def write_files(root: Path, count: int = 40) -> None:
         path.write_text(f"file {number}")
 
 
-def test_two_commands_make_two_folders_equal(two: Two) -> None:
+def test_two_sync_commands_bring_two_folders_in_sync(two: Two) -> None:
     one, other = two
     write_files(one.root)
     (one.root / "empty").mkdir()
@@ -64,7 +64,7 @@ def test_two_commands_make_two_folders_equal(two: Two) -> None:
     assert not (other.root / "d0/f0.txt").exists()
 
 
-def test_a_date_that_no_server_can_hold_is_brought_to_the_nearest_and_told_once(two: Two) -> None:
+def test_out_of_range_mtime_is_clamped_and_reported_once(two: Two) -> None:
     one, other = two
     write_files(one.root, 3)
     late = datetime(2200, 1, 1, tzinfo=UTC).timestamp()
@@ -85,7 +85,7 @@ def test_a_date_that_no_server_can_hold_is_brought_to_the_nearest_and_told_once(
     assert (one.root / "d0/f0.txt").read_text() == "edited"
 
 
-def test_a_dry_run_tells_and_changes_nothing(two: Two) -> None:
+def test_dry_run_reports_the_plan_and_changes_nothing(two: Two) -> None:
     one, other = two
     write_files(one.root, 3)
     done = one.once("--dry-run")
@@ -96,7 +96,7 @@ def test_a_dry_run_tells_and_changes_nothing(two: Two) -> None:
     assert look(other.root).tree == {}
 
 
-def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(two: Two) -> None:
+def test_conflict_is_reported_and_resolved_by_deleting_the_conflict_copy(two: Two) -> None:
     one, other = two
     (one.root / "a.txt").write_text("base")
     one.once()
@@ -123,7 +123,7 @@ def test_a_conflict_is_shown_counted_and_settled_by_deleting_the_copy(two: Two) 
     assert (other.root / "a.txt").read_text() == kept
 
 
-def test_a_conflict_is_settled_by_naming_the_file_that_is_to_stay(two: Two) -> None:
+def test_conflict_is_resolved_by_naming_the_file_to_keep(two: Two) -> None:
     one, other = two
     (one.root / "a.txt").write_text("ada")
     (other.root / "a.txt").write_text("bob")
@@ -156,7 +156,7 @@ def test_a_mass_deletion_stops_without_a_terminal(two: Two) -> None:
     assert look(one.root).tree == look(other.root).tree
 
 
-def test_a_yes_at_the_terminal_deletes_no_more_than_was_asked_about(
+def test_confirmation_covers_only_the_deletions_that_were_listed(
     run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     words, asked = ("sync", ".", f"{node.url}/{tmp_path.name}"), []
@@ -189,7 +189,7 @@ def test_a_folder_that_is_gone_stops_and_deletes_nothing(two: Two) -> None:
     assert len(list(other.root.rglob("*.txt"))) == 40
 
 
-def test_a_refused_key_and_a_server_that_is_away_have_their_codes(
+def test_rejected_key_and_unreachable_server_have_their_own_exit_codes(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     wrong = f"aeor_k_{'0' * 16}_{'0' * 64}"
@@ -204,7 +204,7 @@ def test_a_refused_key_and_a_server_that_is_away_have_their_codes(
     assert (status["state"], status["offline_since"] > 0) == ("offline", True)
 
 
-def test_a_special_file_is_a_problem_and_the_rest_goes_on(two: Two) -> None:
+def test_special_file_is_reported_and_other_files_still_sync(two: Two) -> None:
     one, other = two
     os.mkfifo(one.root / "pipe")
     (one.root / "a.txt").write_text("a")
@@ -217,7 +217,7 @@ def test_a_special_file_is_a_problem_and_the_rest_goes_on(two: Two) -> None:
     assert [path.name for path in other.root.iterdir()] == ["a.txt"]
 
 
-def test_watched_folders_follow_each_other_and_a_server_that_comes_back(tmp_path: Path) -> None:
+def test_watched_folders_stay_in_sync_across_a_server_restart(tmp_path: Path) -> None:
     with (
         NodeProcess(tmp_path / "node") as node,
         FolderProcess(tmp_path, "one", f"{node.url}/w", node.key or "") as one,
@@ -240,7 +240,7 @@ def test_watched_folders_follow_each_other_and_a_server_that_comes_back(tmp_path
         assert not one.status()["is_running"]
 
 
-def test_ctrl_c_in_the_middle_and_the_next_run_goes_on(node: NodeProcess, two: Two) -> None:
+def test_sync_resumes_after_ctrl_c(node: NodeProcess, two: Two) -> None:
     one, other = two
     for number in range(3):
         (one.root / f"big{number}").write_bytes(os.urandom(4 << 20))
@@ -262,7 +262,7 @@ def test_ctrl_c_in_the_middle_and_the_next_run_goes_on(node: NodeProcess, two: T
     assert look(one.root).tree == look(other.root).tree
 
 
-def test_all_folders_of_a_file_are_kept(node: NodeProcess, tmp_path: Path) -> None:
+def test_sync_all_syncs_every_folder_in_the_config_file(node: NodeProcess, tmp_path: Path) -> None:
     config = tmp_path / "aeorsync.toml"
     tables = [
         f'[[sync]]\nlocal = "{tmp_path}/{name}"\nremote = "{node.url}/{tmp_path.name}/{name}"\n'
@@ -283,7 +283,7 @@ def test_all_folders_of_a_file_are_kept(node: NodeProcess, tmp_path: Path) -> No
     assert [folder["state"] for folder in status["folders"]] == ["in-sync", "in-sync"]
 
 
-def test_what_waited_for_a_name_comes_as_soon_as_the_name_is_free(two: Two) -> None:
+def test_blocked_download_proceeds_as_soon_as_its_name_is_free(two: Two) -> None:
     one, other = two
     (one.root / "d").mkdir()
     (one.root / "d/x").write_text("x")
@@ -321,7 +321,7 @@ def arrives(node: NodeProcess, kept: FolderProcess, name: str) -> None:
     wait_until(lambda: node.ask("GET", path).text == name)
 
 
-def test_records_that_are_deleted_are_begun_anew(node: NodeProcess, kept: FolderProcess) -> None:
+def test_deleted_client_state_is_recreated(node: NodeProcess, kept: FolderProcess) -> None:
     kept.start()
     arrives(node, kept, "one")
     shutil.rmtree(kept.state)
@@ -331,7 +331,7 @@ def test_records_that_are_deleted_are_begun_anew(node: NodeProcess, kept: Folder
     assert sorted(path.name for path in kept.root.iterdir()) == ["one", "two"]
 
 
-def test_a_full_disk_below_the_records_is_named_and_waited_for(
+def test_full_state_disk_is_reported_and_waited_for(
     node: NodeProcess, kept: FolderProcess
 ) -> None:
     with tmpfs(kept.state, "2m") as small:
@@ -377,7 +377,7 @@ def test_a_new_login_is_all_that_a_revoked_key_needs(
     kept.await_state("in-sync")
 
 
-def test_a_link_to_a_disk_that_is_not_mounted_is_called_so(kept: FolderProcess) -> None:
+def test_symlink_to_an_unmounted_disk_is_reported_as_such(kept: FolderProcess) -> None:
     kept.root.rmdir()
     kept.root.symlink_to("/media/nobody/films")
     done = kept.once()
@@ -385,7 +385,7 @@ def test_a_link_to_a_disk_that_is_not_mounted_is_called_so(kept: FolderProcess) 
     assert "is its disk mounted" in done.stdout
 
 
-def test_what_the_client_prints_into_its_folder_stays_there(
+def test_client_output_files_inside_the_folder_are_not_uploaded(
     node: NodeProcess, kept: FolderProcess
 ) -> None:
     kept.log_file, kept.errors_file = kept.root / "nohup.out", kept.root / "errors [1] "
