@@ -126,7 +126,7 @@ def test_a_folder_that_is_renamed_and_renamed_back_resumes(
 
 
 @pytest.mark.parametrize("loses_records", [False, True], ids=["records kept", "records deleted"])
-def test_an_empty_mount_point_is_never_taken_for_the_folder(
+def test_empty_mount_point_is_never_mistaken_for_the_folder(
     node: NodeProcess, laptop: FolderProcess, tmp_path: Path, *, loses_records: bool
 ) -> None:
     with tmpfs(tmp_path / "disk", "2m") as disk:
