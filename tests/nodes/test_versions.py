@@ -42,7 +42,7 @@ def test_a_snapshot_and_a_fork_survive_a_kill(tmp_path: Path) -> None:
         assert node.read(f"/d/0/0?snapshot={auto}") == b"new 0"
 
 
-def test_what_is_kept_on_one_node_is_kept_on_the_other(nodes: Pair) -> None:
+def test_snapshot_replicates_and_can_be_restored_on_the_other_node(nodes: Pair) -> None:
     a, b = nodes
     a.put("/x", b"1")
     a.put("/y", b"gone later")
@@ -95,7 +95,7 @@ def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair
     assert (conflict["path"], found) == ("/y", {b"by b", b"meanwhile"})
 
 
-def test_what_was_written_into_a_fork_while_it_was_promoted_elsewhere_is_not_lost(
+def test_write_to_a_fork_that_is_promoted_on_another_node_is_not_lost(
     nodes: Pair,
 ) -> None:
     a, b = nodes
@@ -123,7 +123,7 @@ def said(node: NodeProcess, *words: str) -> str:
     return aeorsync(*words, *node.asking, COLUMNS="80", NO_COLOR="1").stdout
 
 
-def test_a_conflict_settled_while_a_node_was_down_is_taken_back_there(tmp_path: Path) -> None:
+def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_path: Path) -> None:
     path, given = "/d/the plan.txt", os.urandom(3 << 20)
     with pair(tmp_path) as (a, b):
         for text in (given, b"shown"):
@@ -174,7 +174,7 @@ def traces(folder: Path) -> list[str]:
     return [path.name for path in files if any(one in path.read_bytes() for one in sought)]
 
 
-def test_nothing_is_left_of_a_secret_on_any_node(nodes: Pair, run: Run) -> None:
+def test_purge_leaves_no_trace_of_a_secret_on_any_node(nodes: Pair, run: Run) -> None:
     a, b = nodes
     with a.client() as client:
         for number in range(10):
