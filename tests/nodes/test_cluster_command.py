@@ -33,7 +33,7 @@ def test_status_shows_every_node_and_info_the_same_cluster_on_all(run: Run, node
     assert (a.key or "") not in run("cluster", "info").stdout.decode()
 
 
-def test_what_peers_does_has_the_same_effect_here(run: Run, nodes: Pair) -> None:
+def test_cluster_subcommands_have_the_same_effect_as_peers_commands(run: Run, nodes: Pair) -> None:
     other = str(nodes[1].node_id)
     assert told(run("cluster", "pull", other, "--json"))["peers_synced"] == 1
     assert told(run("cluster", "push", "records", other, "--json"))["peers_synced"] == 1
@@ -46,7 +46,7 @@ def test_what_peers_does_has_the_same_effect_here(run: Run, nodes: Pair) -> None
     nodes[1].post("/sync/peers", address=nodes[0].url)
 
 
-def test_a_running_node_joins_or_is_brought_into_a_cluster(
+def test_running_node_joins_or_is_added_to_a_cluster(
     run: Run, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     with NodeProcess(tmp_path / "a") as a, NodeProcess(tmp_path / "c") as c:
@@ -69,7 +69,7 @@ def test_a_running_node_joins_or_is_brought_into_a_cluster(
         run("cluster", "remove", str(c.node_id), "--yes", code=12)
 
 
-def test_a_running_node_joins_a_cluster_with_certificates_of_its_own(
+def test_running_node_joins_a_cluster_with_automatic_tls(
     run: Run, tmp_path: Path
 ) -> None:
     with NodeProcess(tmp_path / "a", "--tls", "auto") as a, NodeProcess(tmp_path / "b") as b:
@@ -144,7 +144,7 @@ def test_a_peer_is_added_and_removed(run: Run) -> None:
     run("peers", "remove", "gone")
 
 
-def test_a_refusal_a_node_that_is_not_there_and_a_wrong_key_have_their_exit_codes(
+def test_refusal_unreachable_node_and_wrong_key_have_their_own_exit_codes(
     run: Run,
 ) -> None:
     done = run("peers", "add", "nonsense", code=Exit.FAILED)
