@@ -41,7 +41,7 @@ def test_a_login_is_stored_once_it_works_and_used_from_then_on(
     run("logout", code=Exit.NOT_FOUND, **nothing)
 
 
-def test_who_is_not_let_in_is_told_why_and_what_to_do(run: Run, node: NodeProcess) -> None:
+def test_rejected_login_explains_why_and_what_to_do(run: Run, node: NodeProcess) -> None:
     nothing = {"AEORSYNC_URL": "", "AEORSYNC_KEY": ""}
     wrong = "aeor_k_0123456789abcdef_" + "0" * 64
     for words in (("login", node.url), ("ls",), ("put", "-", "/a")):
@@ -86,7 +86,7 @@ def test_paths_are_made_moved_copied_linked_deleted_and_restored(
     assert run("cat", "/ops/b").stdout == b"a"
 
 
-def test_a_long_folder_is_listed_part_by_part(run: Run, node: NodeProcess) -> None:
+def test_long_folder_is_listed_in_pages(run: Run, node: NodeProcess) -> None:
     names = ["B", "a", "a-b", "c", "d"]
     for name in names:
         node.put(f"/parts/{name}", b"x")
@@ -122,7 +122,7 @@ def test_a_long_folder_is_listed_part_by_part(run: Run, node: NodeProcess) -> No
         "users remove none --yes",
     ],
 )
-def test_what_is_not_there_is_said_so_with_an_exit_code_of_its_own(run: Run, words: str) -> None:
+def test_missing_target_exits_with_the_not_found_code(run: Run, words: str) -> None:
     done = run(*words.split(), code=Exit.NOT_FOUND)
     assert (done.stdout, len(done.stderr.splitlines())) == (b"", 1)
     if words.split(maxsplit=1)[0] != "cat" and "diff" not in words:
@@ -130,7 +130,7 @@ def test_what_is_not_there_is_said_so_with_an_exit_code_of_its_own(run: Run, wor
 
 
 @pytest.mark.parametrize("path", ["/a/../b", "/a//b", "/a\x1b[31m"])
-def test_paths_that_cannot_be_are_refused_and_shown_escaped(run: Run, path: str) -> None:
+def test_invalid_paths_are_refused_and_shown_escaped(run: Run, path: str) -> None:
     assert b"\x1b" not in run("ls", path, code=Exit.USAGE).stderr
 
 
@@ -148,7 +148,7 @@ def in_conflict(run: Run, node: NodeProcess, path: str) -> None:
     node.told("PUT", f"/files{path}", content=b"a\nb\nC\n", headers=edit)
 
 
-def test_conflicts_are_listed_compared_and_settled(run: Run, node: NodeProcess) -> None:
+def test_conflicts_are_listed_compared_and_resolved(run: Run, node: NodeProcess) -> None:
     in_conflict(run, node, "/con/x")
     in_conflict(run, node, "/con/y")
     assert told(run("conflicts", "list", "--json"))["count"] == 2
@@ -195,7 +195,7 @@ def test_both_sides_of_a_conflict_are_kept(run: Run, node: NodeProcess) -> None:
     assert told(run("conflicts", "list", "/both", "--json"))["count"] == 0
 
 
-def test_what_both_sides_began_with_is_found_in_a_snapshot(run: Run, node: NodeProcess) -> None:
+def test_base_version_of_a_conflict_is_found_in_a_snapshot(run: Run, node: NodeProcess) -> None:
     run("put", "-", "/base/x", give=b"a\nb\nc\n")
     run("snapshot", "create", "begin")
     base = node.ask("HEAD", "/files/base/x").headers["etag"]
@@ -207,7 +207,7 @@ def test_what_both_sides_began_with_is_found_in_a_snapshot(run: Run, node: NodeP
     run("conflicts", "resolve", "/base/x", "--pick", "winner")
 
 
-def test_what_two_people_made_has_no_common_beginning(run: Run, node: NodeProcess) -> None:
+def test_concurrently_created_files_have_no_base_version(run: Run, node: NodeProcess) -> None:
     for text in (b"one", b"two"):
         node.ask("PUT", "/files/made/x", content=text, headers={"X-AeorSync-Base": '""'})
     told_why = run("conflicts", "diff", "/made/x", "--from", "base", code=Exit.NOT_FOUND).stderr
@@ -215,7 +215,7 @@ def test_what_two_people_made_has_no_common_beginning(run: Run, node: NodeProces
     run("conflicts", "resolve", "/made/x", "--pick", "winner")
 
 
-def test_the_command_that_undoes_a_change_goes_to_the_server_that_was_changed(
+def test_printed_undo_command_targets_the_server_that_was_changed(
     run: Run, node: NodeProcess
 ) -> None:
     profile = {"AEORSYNC_URL": "", "AEORSYNC_KEY": ""}
@@ -251,12 +251,12 @@ def test_events_are_shown_as_they_happen(node: NodeProcess, environment: dict[st
     plain.stdout.close()
 
 
-def test_a_sync_is_asked_for(run: Run) -> None:
+def test_trigger_requests_a_sync(run: Run) -> None:
     assert told(run("trigger", "--json"))["peers_synced"] == 0
     run("trigger", "--direction", "sideways", code=Exit.USAGE)
 
 
-def test_a_shell_completes_paths_but_none_that_it_would_run(
+def test_shell_completion_omits_paths_with_shell_metacharacters(
     run: Run, environment: dict[str, str]
 ) -> None:
     for end in ("ple", ";reboot", "$(reboot)", "`reboot`", " ple", "*", "'", "\\"):
@@ -366,7 +366,7 @@ def test_a_long_name_stays_on_its_line_beside_its_size_and_time(run: Run) -> Non
         assert any(line.endswith(path.encode()) for line in run(*words).stdout.splitlines())
 
 
-def test_what_makes_no_sense_is_refused(run: Run) -> None:
+def test_invalid_find_options_are_refused(run: Run) -> None:
     run("find", "/nope", code=Exit.NOT_FOUND)
     run("find", "/", "--larger", "much", code=Exit.USAGE)
     run("find", "/", "--newer", "soon", code=Exit.USAGE)
@@ -378,7 +378,7 @@ def test_what_makes_no_sense_is_refused(run: Run) -> None:
     )
 
 
-def test_watching_goes_on_until_it_is_interrupted(run: Run, environment: dict[str, str]) -> None:
+def test_find_watch_continues_until_it_is_interrupted(run: Run, environment: dict[str, str]) -> None:
     run("put", "-", "/watched/old", give=b"1")
     command = [*COMMAND, "find", "/watched", "--type", "file", "--watch"]
     with ExitStack() as stack:
