@@ -40,7 +40,7 @@ def test_a_key_made_on_one_node_works_on_the_other_until_it_is_revoked(nodes: Pa
     wait_until(lambda: status(a, made["key"]) == 401)
 
 
-def test_a_user_deactivated_on_one_node_is_out_on_the_other(nodes: Pair) -> None:
+def test_user_deactivated_on_one_node_is_rejected_on_the_other(nodes: Pair) -> None:
     a, b = nodes
     ada = a.post("/system/users", username="ada", rules=READ)
     made = a.post("/auth/keys", user_id=ada["user_id"])
@@ -56,7 +56,7 @@ def test_a_user_deactivated_on_one_node_is_out_on_the_other(nodes: Pair) -> None
     wait_until(lambda: status(b, made["key"]) == 401)
 
 
-def test_a_chain_of_refresh_tokens_goes_on_on_any_node_and_ends_on_all(nodes: Pair) -> None:
+def test_refresh_token_works_on_any_node_and_reuse_revokes_its_chain_on_all(nodes: Pair) -> None:
     a, b = nodes
     made = a.post("/auth/keys", rules=READ)
     first = a.post("/auth/token", api_key=made["key"], include_refresh=True)["refresh_token"]
@@ -107,7 +107,7 @@ def node(tmp_path: Path) -> Iterator[NodeProcess]:
         yield node
 
 
-def test_somebody_is_given_access_and_loses_it_by_commands(run: Run, node: NodeProcess) -> None:
+def test_user_access_is_granted_and_withdrawn_by_commands(run: Run, node: NodeProcess) -> None:
     node.put("/docs/private/b.txt")
     assert b"No users" in run("users", "list").stdout
 
@@ -132,7 +132,7 @@ def test_somebody_is_given_access_and_loses_it_by_commands(run: Run, node: NodeP
     run("users", "remove", "ada", "--yes", code=Exit.NOT_FOUND)
 
 
-def test_a_rule_for_a_folder_without_what_is_in_it_is_warned_of(run: Run) -> None:
+def test_rule_that_covers_a_folder_but_not_its_contents_causes_a_warning(run: Run) -> None:
     assert b"/docs/**" in run("keys", "create", "odd", "--rule", "/docs=-r--l---").stderr
     rules = ("--rule", "/docs=-r--l---", "--rule", "/docs/**=-r--l---", "--read", "/a")
     assert b"warning" not in run("keys", "create", "even", *rules).stderr
@@ -174,7 +174,7 @@ def test_keys_are_made_listed_renamed_and_revoked_by_commands(run: Run, node: No
     assert status(node, str(node.key)) == 200
 
 
-def test_a_root_key_is_made_by_who_means_it(run: Run, environment: dict[str, str]) -> None:
+def test_creating_a_root_key_asks_for_confirmation_or_warns(run: Run, environment: dict[str, str]) -> None:
     for word, code, keys in ((b"n\n", Exit.FAILED, 1), (b"y\n", Exit.OK, 2)):
         asked = aeorsync("keys", "create", "guest", typed=word, code=code, **environment)
         assert "Create a root key? [y/N]" in asked.stderr
