@@ -14,7 +14,7 @@ def curl(*words: str, data: bytes = b"") -> bytes:
     ).stdout
 
 
-def test_a_link_opens_every_node(tmp_path: Path, node: NodeProcess, run: Run) -> None:
+def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run: Run) -> None:
     with node.admit(tmp_path / "b") as other, node.client() as client:
         await_links(other)
         client.put("/files/docs/plan.txt", content=b"Monday").raise_for_status()
@@ -44,7 +44,7 @@ def test_a_link_opens_every_node(tmp_path: Path, node: NodeProcess, run: Run) ->
         wait_until(lambda: b"ENDED" in curl(file))
 
 
-def test_the_last_downloads_of_many_are_known_to_other_nodes_and_after_a_restart(
+def test_download_counts_replicate_and_survive_a_restart(
     tmp_path: Path, node: NodeProcess
 ) -> None:
     def downloads(at: NodeProcess) -> int:
@@ -62,12 +62,12 @@ def test_the_last_downloads_of_many_are_known_to_other_nodes_and_after_a_restart
         assert downloads(other) == 6
 
 
-def test_who_shares_by_a_local_address_is_told_how_others_come(run: Run) -> None:
+def test_sharing_by_a_local_address_explains_how_others_can_connect(run: Run) -> None:
     said = run("share", "/").stdout
     assert b"It works only on this machine. To share it, replace the host" in said
 
 
-def test_what_is_not_there_is_not_shared(run: Run) -> None:
+def test_share_refuses_a_missing_path_and_invalid_options(run: Run) -> None:
     run("share", "/none", code=Exit.NOT_FOUND)
     run("share", code=Exit.USAGE)
     run("share", "/", "--list", code=Exit.USAGE)
