@@ -52,7 +52,7 @@ def fill(root, count=40):
         path.write_text(f"{root.name} {number}")
 
 
-def test_what_is_in_a_folder_goes_to_the_path_that_was_named_whatever_is_there(run, here, base):
+def test_folder_contents_go_to_the_named_path_whether_or_not_it_exists(run, here, base):
     fill(here / "many")
     for goal in (f"{base}/m", f"{base}/m", f"{base}/m/"):
         run("put", "many", goal)
@@ -65,7 +65,7 @@ def test_what_is_in_a_folder_goes_to_the_path_that_was_named_whatever_is_there(r
         assert look(here / goal).tree == look(here / "many").tree
 
 
-def test_who_meant_a_folder_inside_of_another_is_told(run, here, base):
+def test_note_explains_that_contents_went_directly_into_the_target_folder(run, here, base):
     fill(here / "many")
     run("put", "many", f"{base}/many")
     run("get", f"{base}/many", "-o", "back/many")
@@ -74,7 +74,7 @@ def test_who_meant_a_folder_inside_of_another_is_told(run, here, base):
     assert b"note" not in run("put", "back", base).stderr
 
 
-def test_several_go_into_a_folder_by_their_names(run, here, base):
+def test_several_sources_go_into_the_target_folder_under_their_names(run, here, base):
     fill(here / "one")
     fill(here / "two")
     (here / "a.txt").write_text("a")
@@ -90,7 +90,7 @@ def test_several_go_into_a_folder_by_their_names(run, here, base):
     assert (whole / "to-b").read_text() == (whole / "b.txt").read_text() == "b"
 
 
-def test_of_two_files_with_one_name_none_is_stored_over_the_other(run, here, base):
+def test_two_sources_with_the_same_name_are_refused(run, here, base):
     for name in ("a", "b"):
         (here / name).mkdir()
         (here / name / "x").write_text(name)
@@ -113,7 +113,7 @@ def test_many_files_take_few_requests(run, here, node, base):
     assert look(here / "back").tree == look(here / "many").tree
 
 
-def test_a_large_file_goes_on_in_the_middle_after_ctrl_c(here, environment, wire, base):
+def test_large_transfer_resumes_after_ctrl_c(here, environment, wire, base):
     fill(here / "many")
     (here / "many/film").write_bytes(Random(1).randbytes(FILM))
 
@@ -136,7 +136,7 @@ def test_a_large_file_goes_on_in_the_middle_after_ctrl_c(here, environment, wire
     assert look(here / "back").tree == look(here / "many").tree
 
 
-def test_a_broken_line_is_waited_for(here, environment, wire, base):
+def test_transfer_waits_out_a_broken_connection(here, environment, wire, base):
     fill(here / "many", 1500)
     for command in (("put", "many", base), ("get", base, "-o", "back")):
         before = wire.passed + wire.returned
@@ -151,7 +151,7 @@ def test_a_broken_line_is_waited_for(here, environment, wire, base):
 
 
 @pytest.mark.parametrize("count", [4, 200])
-def test_what_is_there_is_left_alone_if_that_is_asked_for(run, here, base, count):
+def test_no_clobber_leaves_existing_files_alone(run, here, base, count):
     fill(here / "mine", count)
     run("put", "mine", base)
     fill(here / "mine", count + 3)
@@ -161,7 +161,7 @@ def test_what_is_there_is_left_alone_if_that_is_asked_for(run, here, base, count
     assert run("cat", f"{base}/d1/f1.txt").stdout == b"mine 1"
 
 
-def test_nothing_here_is_replaced_unless_forced_and_folders_never(run, here, base):
+def test_get_replaces_local_files_only_with_force_and_never_replaces_folders(run, here, base):
     there, back = here / "there", here / "back"
     fill(there)
     (there / "link").symlink_to("new")
@@ -187,7 +187,7 @@ def test_nothing_here_is_replaced_unless_forced_and_folders_never(run, here, bas
     assert (back / "file").is_fifo()
 
 
-def test_what_cannot_be_stored_is_listed_and_the_rest_is_stored(run, here, base):
+def test_unsupported_files_are_listed_and_the_rest_is_uploaded(run, here, base):
     fill(here / "many")
     os.mkfifo(here / "many/pipe")
     (here / os.fsdecode(b"many/caf\xe9")).write_text("x")
@@ -213,7 +213,7 @@ def test_forks_and_snapshots_have_folders_too(run, here, base):
     run("fork", "abandon", "folders")
 
 
-def test_what_is_private_is_fetched_as_private_from_everywhere(run, here, base):
+def test_restrictive_permissions_are_preserved_also_from_a_snapshot(run, here, base):
     modes = {"none": 0o600, "some": 0o640, "tool": 0o700, "open": 0o644}
     (here / "safe").mkdir(parents=True)
     for name, mode in modes.items():
@@ -230,7 +230,7 @@ def test_what_is_private_is_fetched_as_private_from_everywhere(run, here, base):
         assert (back / "safe").stat().st_mode & 0o777 == 0o700
 
 
-def test_a_folder_goes_there_and_comes_back_as_it_was(run: Run, tmp_path: Path) -> None:
+def test_folder_round_trips_through_put_and_get(run: Run, tmp_path: Path) -> None:
     here = tmp_path / "here"
     (here / "src/a/b").mkdir(parents=True)
     (here / "src/empty").mkdir()
@@ -259,7 +259,7 @@ def test_a_folder_goes_there_and_comes_back_as_it_was(run: Run, tmp_path: Path) 
     assert (report["files"], report["skipped"]) == ([], 5)
 
 
-def test_what_is_here_is_left_alone_unless_forced(run: Run, tmp_path: Path) -> None:
+def test_existing_local_file_is_left_alone_unless_forced(run: Run, tmp_path: Path) -> None:
     run("put", "-", "/left/a", give=b"theirs")
     mine = tmp_path / "here/a"
     mine.write_bytes(b"mine")
@@ -283,7 +283,7 @@ def test_pipes_carry_bytes_both_ways(run: Run) -> None:
     run("put", "-", "/pipe/", give=body, code=Exit.USAGE)
 
 
-def test_a_reader_that_has_enough_ends_it_quietly(run: Run, environment: dict[str, str]) -> None:
+def test_closed_output_pipe_ends_cat_quietly(run: Run, environment: dict[str, str]) -> None:
     run("put", "-", "/broken", give=bytes(5_000_000))
     process = subprocess.Popen(
         [*COMMAND, "cat", "/broken"],
@@ -300,7 +300,7 @@ def test_a_reader_that_has_enough_ends_it_quietly(run: Run, environment: dict[st
     process.stderr.close()
 
 
-def test_a_download_that_was_killed_goes_on(
+def test_killed_download_resumes(
     run: Run, node: NodeProcess, environment: dict[str, str], tmp_path: Path
 ) -> None:
     body = os.urandom(20_000_000)
@@ -320,7 +320,7 @@ def test_a_download_that_was_killed_goes_on(
     assert [path.name for path in here.iterdir()] == ["killed"]
 
 
-def test_ctrl_c_ends_it_with_a_word(environment: dict[str, str]) -> None:
+def test_ctrl_c_ends_put_without_a_traceback(environment: dict[str, str]) -> None:
     command = [*COMMAND, "put", "-", "/interrupted"]
     with subprocess.Popen(
         command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, env=environment
