@@ -116,7 +116,7 @@ def test_no_diverged_paths_does_not_claim_that_other_nodes_have_everything(
     )
 
 
-def test_revoking_a_certificate_does_not_warn_of_the_node_that_it_shuts_out(
+def test_revoking_a_certificate_does_not_warn_about_the_revoked_node(
     run: Run, tmp_path: Path
 ) -> None:
     with pair(tmp_path) as (a, b):
