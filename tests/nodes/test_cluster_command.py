@@ -69,9 +69,7 @@ def test_running_node_joins_or_is_added_to_a_cluster(
         run("cluster", "remove", str(c.node_id), "--yes", code=12)
 
 
-def test_running_node_joins_a_cluster_with_automatic_tls(
-    run: Run, tmp_path: Path
-) -> None:
+def test_running_node_joins_a_cluster_with_automatic_tls(run: Run, tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "a", "--tls", "auto") as a, NodeProcess(tmp_path / "b") as b:
         join = ("cluster", "join", a.url, "--join-token", a.key or "")
         here = b.asking

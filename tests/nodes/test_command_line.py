@@ -378,7 +378,9 @@ def test_invalid_find_options_are_refused(run: Run) -> None:
     )
 
 
-def test_find_watch_continues_until_it_is_interrupted(run: Run, environment: dict[str, str]) -> None:
+def test_find_watch_continues_until_it_is_interrupted(
+    run: Run, environment: dict[str, str]
+) -> None:
     run("put", "-", "/watched/old", give=b"1")
     command = [*COMMAND, "find", "/watched", "--type", "file", "--watch"]
     with ExitStack() as stack:

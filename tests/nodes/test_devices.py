@@ -147,7 +147,9 @@ def test_invite_and_accept_sync_a_folder_between_two_fresh_machines(machine: Mak
     wait_until((others / "three.txt").exists)
 
 
-def test_accept_reports_its_result_as_json_and_stores_the_login(machine: Make, nas: NodeProcess) -> None:
+def test_accept_reports_its_result_as_json_and_stores_the_login(
+    machine: Make, nas: NodeProcess
+) -> None:
     laptop, folder = machine("laptop"), "notes"
     place = laptop.home / folder
     got = laptop.ask("accept", nas.url, invited(nas, may_write=False), str(place))
@@ -194,9 +196,7 @@ def test_configured_folder_accepts_a_new_address_of_its_cluster_but_no_other_ser
     assert f'remote = "{moved}/notes"' in files[0].read_text()
 
 
-def test_running_service_restarts_with_the_new_address(
-    machine: Make, nas: NodeProcess
-) -> None:
+def test_running_service_restarts_with_the_new_address(machine: Make, nas: NodeProcess) -> None:
     laptop = machine("laptop", systemctl=SYSTEMCTL)
     place = laptop.home / "notes"
     laptop.ask("accept", nas.url, invited(nas), str(place))
@@ -299,7 +299,9 @@ def test_the_printed_command_quotes_the_address(nas: NodeProcess) -> None:
     assert f"--join '{address}' " in made["command"]
 
 
-def test_accept_reports_mistakes_before_the_code_is_used_up(machine: Make, nas: NodeProcess) -> None:
+def test_accept_reports_mistakes_before_the_code_is_used_up(
+    machine: Make, nas: NodeProcess
+) -> None:
     laptop, text = machine("laptop"), invited(nas)
     other = f"{text.partition('-')[0]}-zoo-zoo"
     said = laptop.run("accept", "nowhere.invalid", "7-rivr-lamp", code=Exit.USAGE)
@@ -377,7 +379,9 @@ def test_piped_invite_prints_the_code_while_it_is_still_valid(
             one.kill()
 
 
-def test_printed_accept_command_works_unchanged_on_another_machine(machine: Make, hosts: HostsApart) -> None:
+def test_printed_accept_command_works_unchanged_on_another_machine(
+    machine: Make, hosts: HostsApart
+) -> None:
     programs = {"systemctl": SYSTEMCTL, "loginctl": "#!/bin/bash\n"}
     first, second = machine("nas", **programs), machine("laptop", **programs)
     notes = first.with_notes()

@@ -228,9 +228,7 @@ def test_a_made_up_etag_writes_nothing(client: httpx.Client) -> None:
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_oversized_chunk_request_is_rejected(
-    node: NodeProcess, client: httpx.Client
-) -> None:
+def test_oversized_chunk_request_is_rejected(node: NodeProcess, client: httpx.Client) -> None:
     many = MAX_CHUNK_HASHES + 1
     for kind, body in (
         ("application/json", b'{"hashes":[%b""]}' % (b'"",' * (many - 1))),

@@ -171,9 +171,7 @@ def health(node: NodeProcess) -> str:
     return node.get("/system/health")["status"]
 
 
-def test_exposed_signing_key_is_reported_until_it_is_purged(
-    node: NodeProcess, run: Run
-) -> None:
+def test_exposed_signing_key_is_reported_until_it_is_purged(node: NodeProcess, run: Run) -> None:
     key = {
         "path": "/notes/data/signing.key",
         "folder": "/notes/data",
@@ -215,7 +213,9 @@ def test_exposed_key_is_harmless_after_the_signing_key_is_replaced(
     assert json.loads(run("status", "--json").stdout)["exposed_keys"] == [key]
 
 
-def test_exposed_root_key_is_reported_as_valid_until_it_is_reset(node: NodeProcess, run: Run) -> None:
+def test_exposed_root_key_is_reported_as_valid_until_it_is_reset(
+    node: NodeProcess, run: Run
+) -> None:
     run("put", "-", "/elsewhere/root.key", give=f"{node.key}\n".encode())
 
     def is_told() -> list[bool]:

@@ -174,7 +174,9 @@ def test_keys_are_made_listed_renamed_and_revoked_by_commands(run: Run, node: No
     assert status(node, str(node.key)) == 200
 
 
-def test_creating_a_root_key_asks_for_confirmation_or_warns(run: Run, environment: dict[str, str]) -> None:
+def test_creating_a_root_key_asks_for_confirmation_or_warns(
+    run: Run, environment: dict[str, str]
+) -> None:
     for word, code, keys in ((b"n\n", Exit.FAILED, 1), (b"y\n", Exit.OK, 2)):
         asked = aeorsync("keys", "create", "guest", typed=word, code=code, **environment)
         assert "Create a root key? [y/N]" in asked.stderr

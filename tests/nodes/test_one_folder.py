@@ -156,9 +156,7 @@ def test_folders_of_two_users_that_would_copy_each_other_are_refused(
     assert inner.once().returncode == 0
 
 
-def test_harmless_nested_folders_keep_syncing(
-    node: NodeProcess, tmp_path: Path
-) -> None:
+def test_harmless_nested_folders_keep_syncing(node: NodeProcess, tmp_path: Path) -> None:
     home = tmp_path / "home"
     for name in ("apart", "ignored", "films"):
         (home / name).mkdir(parents=True)

@@ -85,7 +85,9 @@ def test_folder_restore_is_previewed_applied_and_undone(run: Run) -> None:
     assert names == [one["name"] for one in told(run("ls", folder, "--json"))["items"]]
 
 
-def test_past_state_of_a_folder_is_downloaded_even_after_a_rename(run: Run, tmp_path: Path) -> None:
+def test_past_state_of_a_folder_is_downloaded_even_after_a_rename(
+    run: Run, tmp_path: Path
+) -> None:
     run("mv", "/docs/tried", "/moved")
     run("put", "-", "/moved/plan.txt", give=b"edited\n")
     for folder in ("/moved", "/docs/tried"):

@@ -62,7 +62,7 @@ def text_of(view: ClusterView, widget: str) -> str:
     return str(view.screen.query_one(widget, Static).content)
 
 
-def test_a_link_is_paused_and_resumed_by_a_key(node: NodeProcess) -> None:
+def test_peer_connection_is_paused_and_resumed_by_a_key_press(node: NodeProcess) -> None:
     async def pause(pilot: Pilot[None], view: ClusterView) -> None:
         assert cells(view, 0)[:2] == ["[red]nas", "this node"]
         await pilot.press("down", "p")
@@ -85,7 +85,7 @@ def conflicts(node: NodeProcess) -> list[Any]:
     return list(node.get("/sync/conflicts")["items"])
 
 
-def test_a_conflict_is_told_as_it_happens_settled_and_brought_back(node: NodeProcess) -> None:
+def test_conflict_is_shown_live_resolved_and_reopened(node: NodeProcess) -> None:
     async def settle(pilot: Pilot[None], view: ClusterView) -> None:
         await asyncio.to_thread(conflict, node, "/[red]a.txt")
         lines = view.screen.query_one(RichLog).lines
@@ -107,7 +107,7 @@ def test_a_conflict_is_told_as_it_happens_settled_and_brought_back(node: NodePro
     play(node, settle)
 
 
-def test_a_node_that_does_not_answer_is_told_and_asked_again(node: NodeProcess) -> None:
+def test_unresponsive_node_is_reported_and_retried(node: NodeProcess) -> None:
     async def wait(pilot: Pilot[None], view: ClusterView) -> None:
         await asyncio.to_thread(node.stop)
         await until(pilot, lambda: "not responding" in text_of(view, "#title"))
@@ -134,7 +134,7 @@ def test_a_node_is_removed_only_after_a_yes(nodes: Pair) -> None:
     assert not any(one["removed_at"] for one in nodes[0].get("/sync/members")["items"])
 
 
-def test_it_runs_at_a_terminal_and_says_so_where_there_is_none(
+def test_top_runs_on_a_terminal_and_explains_when_there_is_none(
     run: Run, environment: dict[str, str]
 ) -> None:
     assert b"needs a terminal; aeorsync cluster status" in run("top", code=2).stderr

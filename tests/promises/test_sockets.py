@@ -291,7 +291,9 @@ def test_range_request_is_served_exactly_or_rejected(node: NodeProcess, text: st
 
 
 @pytest.mark.usefixtures("unchanged")
-def test_cursor_from_another_node_restarts_the_listing(client: httpx.Client, tmp_path: Path) -> None:
+def test_cursor_from_another_node_restarts_the_listing(
+    client: httpx.Client, tmp_path: Path
+) -> None:
     accept = {"Accept": FRAMES_TYPE}
     whole = client.post("/sync/diff", json={}, headers=accept).content
     with NodeProcess(tmp_path / "b") as other, other.client() as theirs:
