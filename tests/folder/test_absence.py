@@ -155,7 +155,7 @@ def at_work(a: Person, person: Make) -> Person:
     """Another computer that syncs the folder of ``a`` with its own ledger."""
     other = person("at work")
     other.path = a.path
-    other.ledger = other.ledger.with_name("elsewhere")  # else it is a pair of the same computer
+    other.ledger = other.ledger.with_name("elsewhere")  # or it is a pair on the same computer
     return other
 
 

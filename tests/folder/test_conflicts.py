@@ -258,7 +258,7 @@ def test_each_of_three_versions_survives_if_some_user_kept_it(
     copies = {a.read(name): name for name in a.copies}
     b.delete("f.txt")
     sync(b, b)
-    a.delete(copies[b.read("f.txt")])  # it is shown by now, written anew when b kept it
+    a.delete(copies[b.read("f.txt")])  # now the main file, rewritten when b kept it
     sync(*(a, b, c) * 2)
     assert a.held == b.held == c.held == sorted(copies)
 

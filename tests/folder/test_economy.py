@@ -152,7 +152,7 @@ def test_a_large_file_with_only_a_new_fingerprint_is_not_a_new_version(
 ) -> None:
     a.write("big", big[:1_000_000])
     sync(a, b)
-    shutil.copy2(a.path / "big", a.path / "copy")  # another inode, as a stick counts them anew
+    shutil.copy2(a.path / "big", a.path / "copy")  # a new inode, as on a remounted USB stick
     a.move("copy", "big")
     assert (a.sync().changes, a.sync().changes, b.sync().changes) == (0, 0, 0)
 

@@ -1,4 +1,4 @@
-"""Nobody may read a copy who may not read the original."""
+"""A synced copy is never readable by users who cannot read the original."""
 
 import os
 from collections.abc import Iterable, Iterator
@@ -31,7 +31,7 @@ def test_a_private_key_stays_private_on_all_machines(
         a.write(f"ssh/{name}", big[:1_000_000] if name == "big" else name)
         (a.path / "ssh" / name).chmod(mode)
     sync(a, b)
-    # Somebody edits it with a program that knows nothing of modes.
+    # A user edits the file with a program that does not preserve modes.
     url = f"/files{a.remote}/ssh/key"
     a.ask("PUT", url, content=b"edited", headers={"X-AeorSync-Mode": "644"})
     headers = a.ask("GET", url).headers

@@ -1,4 +1,4 @@
-"""What is not always a synced folder's own: mounts, links to outside, stand-ins, our own data."""
+"""Paths that are not synced: mounts, outside symlinks, placeholders and aeorsync's data."""
 
 import os
 import shutil
@@ -31,10 +31,10 @@ from tests.support.nodes import NodeProcess, wait_until
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 
 
-# Disks in the folder
+# Mount points inside the folder
 @pytest.fixture(params=["disk", "bind"])
 def source(request: pytest.FixtureRequest, tmp_path: Path) -> Path | None:
-    """What is mounted: a disk of its own, or a folder of the same disk."""
+    """The source of the mount: a separate disk, or a directory of the same disk."""
     return None if request.param == "disk" else tmp_path / "elsewhere"
 
 
@@ -110,7 +110,7 @@ def test_conflict_copies_on_an_unmounted_disk_are_kept(a: Person, b: Person) -> 
     assert a.held == ["a", "b"]
 
 
-# Links in the place of folders
+# Symlinks that replace directories
 def test_a_folder_that_became_a_link_to_a_larger_disk_stays_for_others(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
@@ -122,7 +122,7 @@ def test_a_folder_that_became_a_link_to_a_larger_disk_stays_for_others(
     share(b, a, "films/two")
     assert b.held == ["docs/x", "films/one", "films/two"]
     assert [path.name for path in (tmp_path / "large").iterdir()] == ["one"]
-    # The folder is back: both sides are merged, and nothing is deleted.
+    # The directory is back. Both sides are merged, and nothing is deleted.
     a.delete("films")
     (tmp_path / "large").rename(a.path / "films")
     assert not a.sync().problems
@@ -176,12 +176,12 @@ async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     assert a.names == b.names == ["films", "films/one", "films/three", "films/two", "x"]
 
 
-# Data, keys and records of aeorsync itself
+# The data, keys and ledgers of aeorsync itself
 @pytest.fixture(scope="module")
 def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The data folder of a node that runs."""
+    """The data folder of a running node."""
     with NodeProcess(tmp_path_factory.mktemp("own") / "node") as node:
-        wait_until(lambda: not (node.data / "root.key.new").exists())  # it goes once it was shown
+        wait_until(lambda: not (node.data / "root.key.new").exists())  # removed once shown
         yield node.data
 
 
@@ -270,7 +270,7 @@ def test_who_syncs_a_data_folder_itself_sends_nothing_of_it(
     assert on_server(person) == set()
 
 
-# Files that another sync client has moved into its cloud
+# Placeholders for files that another sync client has moved to its cloud
 STAND_INS = {
     "nextcloud": ("docs/report.txt.nextcloud", " "),
     "owncloud": ("docs/report.txt.owncloud", " "),
@@ -291,7 +291,7 @@ def test_a_cloud_placeholder_is_not_uploaded_and_deletes_nothing(
     share(b, a, "docs/new.txt")
     assert b.texts == {"docs/new.txt": "docs/new.txt", "docs/report.txt": "2"}
     assert a.texts == {"docs/new.txt": "docs/new.txt", stand_in: text}
-    # The other client brings back what it had.
+    # The other sync client restores its old version of the file.
     a.delete(stand_in)
     a.make("docs/report.txt")
     a.sync()

@@ -1,4 +1,4 @@
-"""Homes of a private folder, in the situations that differ from those of a plain one."""
+"""Trusted devices of a private folder, in situations that differ from a plain folder."""
 
 import os
 import random
@@ -120,7 +120,7 @@ def test_the_side_that_stays_when_the_other_is_deleted_is_not_taken_for_deleted(
             assert not home.sync().problems
 
         b.write("plan", "of b")
-        os.utime(b.path / "plan", (1, 1))  # so b seals both sides, and that of a stays in sight
+        os.utime(b.path / "plan", (1, 1))  # b signs both, and a's version wins
         a.write("plan", "of a")
         arrives(a)
         arrives(b)
@@ -275,7 +275,7 @@ def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
 def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
     a, ignore_file = diary.home(), f"{diary.store}/{layout.IGNORE_FILE}"
     a.sync()
-    for path in (diary.root, ignore_file):  # as a plain home of the folder above does
+    for path in (diary.root, ignore_file):  # as a plain client of the parent does
         diary.call(lambda client, path=path: client.delete(path))
     a.sync()
     assert remarks(a) == [f"the sign {diary.root} was deleted, and is back"]
@@ -308,7 +308,7 @@ def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
     a = diary.home()
     a.sync()
     with closing(sqlite3.connect(a.ledger)) as ledger:
-        # Released clients refuse all numbers but 1.
+        # Released clients refuse every schema version except 1.
         assert ledger.execute("PRAGMA user_version").fetchone() == (2,)
     a.private = None
     with pytest.raises(OtherFolderError):

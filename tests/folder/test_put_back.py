@@ -1,4 +1,4 @@
-"""A server that was put back to an older copy, or lags behind, costs no file that is here."""
+"""No local file is lost when the server is restored from a backup or lags behind."""
 
 import asyncio
 from collections.abc import Callable
@@ -34,12 +34,12 @@ def person(hosted: Make) -> Make:
 
 @pytest.fixture
 def unnamed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Servers do not say of which cluster they are, as old ones do not."""
+    """Make servers omit their cluster ID, as old servers do."""
     monkeypatch.setattr(Node, "cluster", "")
 
 
 def killed_after_commit(who: Person) -> None:
-    """A pass that dies before the first request after its commit."""
+    """Run a pass that is killed before the first request after its commit."""
     answered: list[str] = []
 
     def hook(path: str, is_done: bool) -> None:  # noqa: FBT001 - as it is called
@@ -48,16 +48,16 @@ def killed_after_commit(who: Person) -> None:
         if is_done and path == "/blobs/commit":
             answered.append(path)
 
-    # The server has more to tell than the answer to the commit says.
+    # The server has more changes than the commit response reports.
     more = patch.object(commits._CommitOperation, "_end", lambda *_: None)
     with more, patch.object(who, "hook", hook), pytest.raises(KilledError):
         who.sync()
 
 
 def commit_and_lose(who: Hosted, change: Callable[[], object]) -> None:
-    """Have a change to ``x`` and ``y`` committed, the client killed, and the server put back.
+    """Commit a change to ``x`` and ``y``, kill the client, and restore the server.
 
-    The client's cursor is one that the older copy knows, too: nothing tells it what happened.
+    The backup also knows the client's cursor, so the client gets no sign of the restore.
     """
     who.make("x", "y")
     who.sync()
@@ -195,7 +195,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
     assert are_equal(a, c)
 
 
-# What is no forgetting
+# Cases that are not a rollback of the server
 def test_a_deletion_by_one_who_had_seen_the_version_is_done_here(a: Person, b: Person) -> None:
     a.make("x")
     killed_after_commit(a)
@@ -211,7 +211,7 @@ def test_a_file_recreated_after_a_deletion_is_downloaded(a: Person, b: Person) -
     sync(a, b)
     b.make("d/x")
     b.sync()
-    a.sync(Options(exclude=("*.tmp",)))  # rules that changed have everything listed anew
+    a.sync(Options(exclude=("*.tmp",)))  # changed rules cause a new full listing
     assert a.held == ["d/x"]
 
 
@@ -225,9 +225,9 @@ def test_who_may_write_and_not_read_sends_nothing_twice(a: Person, host: Host) -
         assert get(host.repository, "/x") == text.encode()
 
 
-# A node that lags
+# A lagging node
 def leave_behind(who: Hosted, late: Host) -> None:
-    """Somebody edits, makes and deletes what a node does not hear of, and then turns to it."""
+    """Edit, create and delete files that ``late`` does not receive, then switch to that node."""
     who.make("x", "y", "gone", "d/gone")
     who.sync()
     who.loop.run(pull(late, who.host))
@@ -255,7 +255,7 @@ def test_edits_through_a_lagging_node_cause_no_conflict_with_own_versions(
 
 
 class Lagging(NoMember):
-    """Has a peer that has more to tell, and cannot be reached just now."""
+    """A member with a peer that has newer changes and is currently unreachable."""
 
     def peers(self) -> list[object]:
         facts = {"node_id": 3, "address": "http://peer", "label": None, "state": "active"}
@@ -299,7 +299,7 @@ def test_one_of_two_old_servers_behind_one_address_may_lag(
     assert tree(a.path) == before
 
 
-# Another server
+# A different server
 def test_another_cluster_in_its_place_changes_nothing_until_the_first_is_forgotten(
     a: Person, b: Person, hosts: Callable[..., Host]
 ) -> None:
@@ -377,7 +377,7 @@ def test_a_lagging_node_does_not_bring_back_the_old_name_of_a_directory(
     before, a.host = a.names, late
     for _ in range(2):
         a.sync()
-        # Directories have no versions: only a file, or the node itself, can tell that it lags.
+        # Directories have no versions, so only a file or the node itself can reveal the lag.
         assert a.names == before or not knows_of_lag
         assert "old" not in a.names or not (knows_of_lag or "x" in inside)
     loop.run(pull(late, host))

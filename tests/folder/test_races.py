@@ -1,4 +1,4 @@
-"""Other programs that change the folder while we do."""
+"""Races with other programs that change the folder during a sync."""
 
 import os
 import random
@@ -29,7 +29,7 @@ ROUNDS = 30
 
 @contextmanager
 def meanwhile(act: Callable[[], None]) -> Iterator[None]:
-    """Do something over and over in another thread."""
+    """Call a function repeatedly in another thread."""
     done = threading.Event()
     failures: list[BaseException] = []
 
@@ -58,7 +58,7 @@ def save(root: SafeRoot, text: str) -> None:
 
 
 def every_change(root: SafeRoot, number: int) -> None:
-    """Do everything once that we ever do to a folder."""
+    """Perform each file system operation that a sync can perform, once."""
     name = f"file{number % 7}"
     with root.folder("a/b") as folder, disk_errors("a/b"):
         with closing(folder.stage()) as staged:
@@ -121,7 +121,7 @@ def test_a_scan_reads_nothing_outside_though_folders_become_links_under_it(
     world.make("file")  # only its content can tell whether it has changed, so the scan reads it
 
     def swapping(found: Listing, handle: int, salt: bytes) -> bytes:
-        """Right after the listing, all that was listed becomes links."""
+        """Replace all listed entries with symlinks right after the listing."""
         result = digest(found, handle, salt)
         for name, target in (("a", outside), ("file", outside / "secret")):
             place = world.path / name
@@ -136,7 +136,7 @@ def test_a_scan_reads_nothing_outside_though_folders_become_links_under_it(
 
 
 def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
-    """An editor saves again and again, while we put versions over what we have read."""
+    """An editor saves repeatedly while the sync replaces the version that it last read."""
     saves: list[str] = []
     overwritten: set[str | None] = set()
 
@@ -165,7 +165,7 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
 def test_a_file_saved_during_a_replacement_race_is_kept(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch, verb: str, moments: list[str]
 ) -> None:
-    """Right between our look and our rename, and right after it, somebody saves the file."""
+    """A user saves the file between the check and the rename, or right after the rename."""
     save(root, "agreed")
     calls: list[object] = []
 
@@ -192,7 +192,7 @@ def test_a_write_at_the_very_moment_we_set_the_time_of_a_file_is_seen(
     a: Person, b: Person
 ) -> None:
     share(a, b, "x", "y")
-    a.move("y", "z")  # one gets another time; the other one another name and another time
+    a.move("y", "z")  # x gets a new time, and y gets a new name and a new time
     for name in ("x", "z"):
         os.utime(a.path / name, ns=(10**18, 10**18))
     a.sync()

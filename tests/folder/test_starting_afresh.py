@@ -1,4 +1,4 @@
-"""A client without records of a file does not bring back what others deleted or renamed."""
+"""A client without synced state does not restore files that others deleted or renamed."""
 
 import shlex
 from pathlib import Path
@@ -179,7 +179,7 @@ def test_a_dry_run_lists_stale_copies_and_decides_nothing(a: Person, b: Person) 
 
 @pytest.fixture
 def lose_bytes(monkeypatch: pytest.MonkeyPatch):
-    """Returns a function after whose call the server can restore nothing."""
+    """Return a function that makes the server report every deleted file as not restorable."""
     deleted = SyncCalls.deleted
 
     async def without_bytes(self: SyncCalls, request: TrashRequest) -> TrashReply:

@@ -1,4 +1,4 @@
-"""A folder's status is true: it reports what needs attention, and nothing that is over."""
+"""A folder's status reports current problems and drops problems that are resolved."""
 
 import errno
 import os

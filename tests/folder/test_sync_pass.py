@@ -1,4 +1,4 @@
-"""What a renamed folder tells of the files in it, and what has to be read."""
+"""When a moved file is identified by its fingerprint, and when it has to be read."""
 
 import pytest
 from msgspec.structs import replace

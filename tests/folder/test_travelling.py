@@ -1,4 +1,4 @@
-"""Large files that travel beside the passes, while the world goes on."""
+"""Large files that are transferred in the background while sync passes continue."""
 
 import asyncio
 import os
@@ -35,7 +35,7 @@ from tests.support.loops import until
 
 
 class Gated(AsyncClient):
-    """A client whose first requests for chunks are answered; the next few wait to be let on."""
+    """A client whose first chunk requests succeed, while the next few wait at a gate."""
 
     def __init__(self, who: Person, passes: int, waits: int) -> None:
         super().__init__(who.node.url, who.node.key)
@@ -73,7 +73,7 @@ async def test_a_large_file_replaced_during_download_contains_no_old_data(
 
 
 class Damaged(AsyncClient):
-    """A client of a server whose disk has changed a byte of each chunk; another node has them."""
+    """A client whose server has corrupted one byte of each chunk. A peer has good copies."""
 
     async def chunks(
         self, ids: Sequence[bytes], bases: Bases | None = None, *, checked: bool = False
@@ -136,7 +136,7 @@ async def test_cancelling_at_the_start_of_a_large_download_leaves_no_file_open(
             await asyncio.to_thread(has_begun.wait)
             syncing.cancel()
             await asyncio.gather(syncing, return_exceptions=True)
-    # What is open for writing passes for a file that a program uses, and is never replaced.
+    # A file left open for writing counts as in use by a program and is never replaced.
     assert not [file for file in open_files() if b.path in file.parents]
     await b.synced()
     assert are_equal(a, b)

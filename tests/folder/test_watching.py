@@ -1,4 +1,4 @@
-"""Two folders that are watched: an edit in one is in the other, a moment later."""
+"""Watch mode: an edit in one watched folder reaches the other folder shortly afterwards."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -46,7 +46,7 @@ from tests.support.nodes import NodeProcess
 
 async def is_sent(who: Person, path: str) -> None:
     async with who.client() as client:
-        while not await client.exists(f"{who.remote}/{path}"):  # noqa: ASYNC110  # asked of a server
+        while not await client.exists(f"{who.remote}/{path}"):  # noqa: ASYNC110  # polls a server
             await asyncio.sleep(0.05)
 
 
@@ -120,9 +120,9 @@ MANY = 20
 
 
 class Recording(AsyncClient):
-    """A client that remembers what it asked, and does something as soon as much was committed.
+    """A client that records its requests and runs a callback after a large commit.
 
-    To the server there is always more to tell of what was committed.
+    Its commit responses omit the root hash, so the server always appears to have more changes.
     """
 
     def __init__(self, who: Person, then: Callable[[], object]) -> None:
@@ -163,13 +163,13 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     b.make(*(f"many/{number}" for number in range(MANY)))
     client = Recording(a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7"))
     async with watching(a, client):
-        await until(lambda: client.asked[-1:] == ["diff"])  # it asks as soon as it hears of news
+        await until(lambda: client.asked[-1:] == ["diff"])  # it reacts to a notification
         client.asked.clear()
         (b.path / "many").rename(a.path / "many")
         then = f"commit of {int(is_edited)}"
         await until(lambda: then in client.asked)
         assert client.asked[client.asked.index(f"commit of {MANY}") + 1] == then
-        # What it told of the many is heard all the same, and nothing has to be listed.
+        # The changes of the large commit are still fetched, without a full listing.
         await until(lambda: client.asked[-1] == "diff")
         await until(lambda: not a.folder._opened.ledger.journal.made)
         await until(lambda: isinstance(a.events[-1], PassEnded))
@@ -228,7 +228,7 @@ async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_rel
     await a.synced()
     async with watched(a, b):
         for name in names[:28]:
-            a.delete(name)  # in pieces, as a program does it
+            a.delete(name)  # one by one, as a program does
             await asyncio.sleep(0.01)
         await until(
             lambda: any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events)
@@ -238,7 +238,7 @@ async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_rel
         with Ledger(a.ledger) as ledger:
             held = list(ledger.journal.held.all())
         assert len(held) > 10
-        # Looks at a few paths let nothing slip through.
+        # Partial scans must not let a held deletion through.
         a.write(held[0], "made anew")
         await arrives(b, held[0], "made anew")
         assert all((b.path / path).exists() for path in held)
@@ -250,13 +250,13 @@ async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_rel
 
 
 def waiting(ledger: Ledger) -> int:
-    """How many deletions wait in the ledger of a running client."""
+    """Return the number of held deletions in the ledger of a running client."""
     ledger.detect_external_writes()
     return len(ledger.journal.held)
 
 
 async def hold(who: Person, *paths: str) -> None:
-    """Delete more than is allowed, and watch until that waits."""
+    """Exceed the deletion limit, and run the watcher until the deletions are held."""
     who.options = Options(max_delete=DeleteLimit.parse("0"))
     who.delete(*paths)
     async with watched(who):

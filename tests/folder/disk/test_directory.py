@@ -1,4 +1,4 @@
-"""What may be done to the entries of a folder, and what never happens."""
+"""Safe operations on the entries of a directory."""
 
 import errno
 import os
@@ -109,7 +109,7 @@ def test_what_replaces_a_file_is_for_the_same_people(root: SafeRoot, folder: Dir
     if os.geteuid() == 0:
         os.chown(plan, 1234, 2345)
     plan.chmod(0o660)
-    # Owner, user 77, group, mask, others; each with what it may do.
+    # ACL entries for the owner, user 77, the group, the mask and others.
     rights = ((1, 6, -1), (2, 4, 77), (4, 6, -1), (16, 6, -1), (32, 0, -1))
     people = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *one) for one in rights)
     os.setxattr(plan, "system.posix_acl_access", people)
@@ -179,7 +179,7 @@ def test_two_names_that_the_disk_takes_for_one_are_told(
 def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Else FAT would have ``Inc.`` renamed to ``Inc`` on all machines."""
+    """Otherwise FAT would rename ``Inc.`` to ``Inc`` on all machines."""
     cut_ends(monkeypatch)
     with root.folder() as folder:
         for name in ("x" * 300, "Inc."):
@@ -197,7 +197,7 @@ def test_what_an_earlier_run_staged_is_taken_up_only_if_it_is_ours(
 ) -> None:
     with closing(folder.stage()) as staged:
         staged.write(b"half")
-        name, staged.name = staged.name, ""  # so it stays
+        name, staged.name = staged.name, ""  # keeps the file on close
     with closing(folder.restage(name)) as again:
         assert again.size == 4
         again.name = ""
@@ -219,7 +219,7 @@ def test_reading_a_file_leaves_its_access_time(root: SafeRoot, folder: Directory
 
 
 def test_a_folder_is_listed_from_its_start_whoever_listed_it_before(root: SafeRoot) -> None:
-    """sshfs cannot go back to the start: all files seemed to be deleted by the second look."""
+    """sshfs cannot rewind a directory, so the second scan reported all files as deleted."""
     (root.path / "file").write_text("x")
     with root.folder() as folder:
         os.lseek(folder.handle, 0, os.SEEK_END)

@@ -1,4 +1,4 @@
-"""A folder is known by an id of ours in it; what its disk says of it counts where that lasts."""
+"""A folder is identified by a stored ID, and by its inode and file system ID if stable."""
 
 import errno
 import os
@@ -24,19 +24,19 @@ def folder(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def stick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Disks are like sticks: their numbers do not last, and they keep no attributes."""
+    """Make disks behave like USB sticks, without stable inode numbers or extended attributes."""
     monkeypatch.setattr(mounts, "kind", lambda _: "exfat")
 
 
 def sync(ledger: Ledger, folder: Path) -> RootId:
-    """What a pass has to do with it."""
+    """Check and store the folder's identity, as a sync pass does."""
     with SafeRoot(folder, "0123abcd", identity.stored_id(ledger)) as root:
         identity.store_id(ledger, root.ensure_id())
         return root.id
 
 
 def replug(ledger: Ledger) -> None:
-    """What the disk says is not what it said."""
+    """Make the stored inode number and file system ID differ from those on the disk."""
     ledger.journal.root = "7:7"
 
 
@@ -55,7 +55,7 @@ def test_a_stick_is_known_by_its_id_whatever_its_numbers(ledger: Ledger, folder:
     first = sync(ledger, folder)
     replug(ledger)
     assert sync(ledger, folder) == first
-    (folder / FILE).write_text("0" * 32)  # another stick in the same place
+    (folder / FILE).write_text("0" * 32)  # another stick at the same mount point
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
     (folder / FILE).unlink()
@@ -120,7 +120,7 @@ def test_the_file_of_the_id_takes_no_part(world: World) -> None:
     scan = world.look()
     assert [found.path for found in scan.all()] == ["sub"]
     assert scan.temps == []
-    # Who deletes the folder on the server must not leave one with a copied id here.
+    # A copied ID file must not prevent the removal of a remotely deleted directory.
     with world.root.folder() as folder:
         assert folder.remove_folder("sub")
 

@@ -1,4 +1,4 @@
-"""A folder whose name is spelled anew keeps all that is known of what is in it."""
+"""A directory whose name changes case keeps the ledger records of its contents."""
 
 from pathlib import Path
 

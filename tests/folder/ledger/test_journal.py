@@ -1,4 +1,4 @@
-"""The notes of a ledger: one form on the disk for ever, and in memory what the disk has."""
+"""The ledger's journal: its stored format is stable, and its cache matches the disk."""
 
 import sqlite3
 import threading
@@ -20,7 +20,7 @@ DAY_NS = 86_400 * 1_000_000_000
 LOOK = (2, 5, 7, 9, 11, True)
 AGREED = SyncedState(Fingerprint(Kind.FILE, *LOOK[1:]), 7, b"hash", b"chunks", '"etag"', "v")
 
-# What released clients have written and go on reading: a row, and which attribute has what value.
+# Rows that released clients write and read: name, stored text, attribute and value.
 FORMS: list[tuple[str, str, str, object]] = [
     ("cursor", "c0ffee", "cursor", "c0ffee"),
     ("cluster", "brave", "cluster", "brave"),
@@ -80,7 +80,7 @@ def rows(ledger: Ledger) -> dict[str, str]:
 
 
 def add_row(ledger: Ledger, name: str, text: str) -> None:
-    """Write as another process does."""
+    """Write a row directly, as another process would."""
     with closing(sqlite3.connect(ledger.path)) as database, database:
         database.execute("INSERT OR REPLACE INTO notes VALUES (?, ?)", (name, text))
 

@@ -1,4 +1,4 @@
-"""The memory of a pair."""
+"""The ledger, which stores the synced state of a folder."""
 
 import errno
 import fcntl

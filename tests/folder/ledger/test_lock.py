@@ -1,4 +1,4 @@
-"""Who keeps a folder, as the folder itself knows it."""
+"""The folder lock, which shows who is syncing a folder."""
 
 import fcntl
 import os

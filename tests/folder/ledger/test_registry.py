@@ -1,4 +1,4 @@
-"""What is noted about the folders of this machine."""
+"""The status records of the synced folders on this machine."""
 
 import fcntl
 import threading

@@ -1,4 +1,4 @@
-"""The brake on mass deletion."""
+"""The deletion limit of the mass-deletion guard."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A pass that ends before it has written down what it did: the next one knows its own work."""
+"""After a pass ends without recording its work, the next pass recognizes that work."""
 
 import itertools
 import os
@@ -36,7 +36,7 @@ REFUSED = UnavailableError("the disk refused the ledger")
 
 
 def forget_commits(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As a node that was restarted: the effect of a commit has to be recognised."""
+    """Simulate a restarted node, so that the client must infer the result of a commit."""
 
     async def unknown(_: object, name: str) -> None:
         raise NotFoundError(name)
@@ -53,7 +53,7 @@ def test_another_folder_after_a_first_pass_that_broke_off_is_not_taken_for_it(a:
         a.sync()
 
 
-# While it takes
+# Interrupted downloads
 def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -67,7 +67,7 @@ def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
     scan = ChangeCollector.scan
 
     def scan_late(self: ChangeCollector) -> object:
-        time.sleep(0.3)  # the deletion is read before
+        time.sleep(0.3)  # so the remote deletion is read first
         return scan(self)
 
     monkeypatch.setattr(ChangeCollector, "scan", scan_late)
@@ -156,7 +156,7 @@ def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
     assert a.held == b.held == ["d/x", "d/y"]
 
 
-# While it sends
+# Interrupted uploads
 @pytest.mark.parametrize("restarted", [False, True])
 def test_what_was_changed_back_after_a_kill_stays_changed_back(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, restarted: bool
@@ -187,7 +187,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
     b.sync()
     if came:
         b.delete("x")
-        b.sync()  # so the server is where a stands
+        b.sync()  # the server is back at the state that a knows
     a.look(again)
     sync(a, b)
     assert are_equal(a, b)
@@ -211,7 +211,7 @@ def test_a_deletion_that_was_never_sent_leaves_nothing_behind(
     elif then == "an edit":
         a.write("x", "second")
     wanted = tree(a.path)
-    # Other rules: all is told anew, also what nobody changed there.
+    # Changed rules cause a full listing, which includes unchanged remote files.
     a.options = Options(exclude=("nothing of that name",))
     sync(a, b, a)
     assert tree(a.path) == tree(b.path) == wanted
@@ -297,7 +297,7 @@ def test_commits_without_response_are_queried_in_order(
     assert a.texts == {"thing": "a file now"}
 
 
-# Who comes back by another node
+# The client reconnects to a different node
 Nodes = tuple[NodeProcess, NodeProcess]
 
 
@@ -341,7 +341,7 @@ def test_a_folder_that_goes_where_a_file_in_it_was_not_heard_of_goes_everywhere_
     a: Person, b: Person, nodes: Nodes, what: str
 ) -> None:
     a.node = b.node = nodes[0]
-    a.consistency = "eventual"  # who waits for the other node waits in vain
+    a.consistency = "eventual"  # waiting for the other node would time out
     share(a, b, "docs/old.txt")
     in_step(nodes)
     pause(*nodes, is_paused=True)

@@ -1,4 +1,4 @@
-"""What a plan makes of what both sides have."""
+"""The plan that the planner derives from local and remote changes."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_fil
     planner = Planner(Policy())
     copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
     planner.add_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
-    # Released servers show it in the place of what somebody else deleted meanwhile.
+    # Released servers show this version when another user has deleted the main one.
     planner.add("plan", None, None, RemoteState(Kind.FILE, b"two", 3, version="v2"))
     assert planner.finish().downloads == []
 

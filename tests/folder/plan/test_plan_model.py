@@ -1,8 +1,9 @@
-"""Plans, carried out on models in any order: they end, all sides are equal, nothing is lost.
+"""Model-based test: plans run in any order terminate, converge and lose nothing.
 
-A tree is made, everybody has it, and then everybody changes it: edits, deletions, moves (also in
-circles, and into what somebody else deletes), files for folders and back, links, times, bits, and
-names that differ by case. Then passes are made in any turns until there is nothing left to do.
+All clients start with the same tree, and then each client changes it. The changes are edits,
+deletions, moves (including cycles and moves into directories that another client deletes),
+replacing files with directories and back, symlinks, times, executable bits, and names that differ
+by case. Sync passes then run in random order until no work is left.
 """
 
 import random
@@ -20,7 +21,7 @@ ROUNDS: Final = 12
 
 
 class World:
-    """A server, clients, and what everybody did."""
+    """A server, its clients, and a record of all user actions."""
 
     def __init__(self, seed: int, clients: int) -> None:
         self.chance = random.Random(seed)
@@ -47,7 +48,7 @@ class World:
                 break
         assert client.tree == self.server.tree
 
-    # What people do
+    # User actions
 
     def write(self, tree: Tree, path: str, kind: Kind = Kind.FILE) -> None:
         if not has_room(tree, path) or tree.get(path) == FOLDER:
@@ -64,7 +65,7 @@ class World:
         self.write(tree, path, Kind.SYMLINK)
 
     def end(self, state: State | None) -> None:
-        """Somebody who saw it made it go."""
+        """Record that a user saw this content and removed it."""
         if state is not None and state.content:
             self.ended.add(state.content)
 
@@ -90,7 +91,7 @@ class World:
             tree[goal + one[len(path) :]] = tree.pop(one)
 
     def swap(self, tree: Tree, path: str) -> None:
-        """A and B change places, as if by a third name."""
+        """Swap two paths, as if through a temporary name."""
         other = self.path()
         is_inside = other.startswith(f"{path}/") or path.startswith(f"{other}/")
         if path == other or is_inside or path not in tree or other not in tree:
@@ -139,7 +140,7 @@ class World:
                 path = self.chance.choice(sorted(tree))
             self.chance.choice(deeds)(tree, path)
 
-    # What has to come of it
+    # Expected results
 
     def settle(self) -> None:
         for _ in range(ROUNDS):
@@ -154,7 +155,7 @@ class World:
         clashes = set[str]().union(*(client.clashes for client in self.clients))
 
         def is_open(path: str) -> bool:
-            """Whether nobody has to decide first about it, or about what is above it."""
+            """Return whether the path or one of its ancestors has an unresolved clash."""
             return path in clashes or not clashes.isdisjoint(above(path))
 
         server = {path: state for path, state in self.server.tree.items() if not is_open(path)}
@@ -171,7 +172,7 @@ class World:
 @pytest.mark.parametrize("clients", [1, 2, 3])
 def test_plans_come_to_an_end_where_all_are_equal_and_nothing_is_lost(clients: int) -> None:
     for seed in (*range(80), *random.sample(range(1 << 40), 20)):
-        print("seed", seed)  # noqa: T201  # the last one failed
+        print("seed", seed)  # noqa: T201  # the last seed printed is the one that failed
         world = World(seed, clients)
         for _ in range(2):
             for client in world.clients:

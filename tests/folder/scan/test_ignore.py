@@ -1,4 +1,4 @@
-"""What takes no part."""
+"""Ignore rules and the paths that they exclude from a scan."""
 
 import time
 

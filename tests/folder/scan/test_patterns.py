@@ -1,4 +1,4 @@
-"""Patterns mean what git means by them: asked of git itself, on generated trees and lists."""
+"""Ignore patterns match as in git, checked against git on generated trees and patterns."""
 
 import random
 import subprocess
@@ -48,7 +48,7 @@ def patterns(random: random.Random) -> list[str]:
 
 
 def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], form: str) -> None:
-    """Have git and us judge all paths of a new folder."""
+    """Create a folder, and check that git and aeorsync ignore the same paths in it."""
     folder.mkdir()
     subprocess.run(["git", "init", "-q", "--template=", folder], check=True)
     for path, is_folder in paths.items():

@@ -1,4 +1,4 @@
-"""What a scan tells: in chosen cases, and for random trees what a model says."""
+"""The changes that a scan reports, in selected cases and for random trees against a model."""
 
 import os
 import shutil
@@ -28,7 +28,7 @@ from tests.support.folders import World
 
 
 def is_still(world: World) -> bool:
-    """Whether nothing is found once all that is found is agreed on."""
+    """Record all local changes as synced, and return whether a second scan finds none."""
     world.agree(world.scan())
     return world.scan() == {}
 
@@ -84,7 +84,7 @@ def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
 def test_an_edit_in_the_very_same_tick_is_found(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As on a file system whose clock stands still: the fingerprint says nothing."""
+    """Simulate a file system whose clock stands still, so that fingerprints never change."""
     frozen = time.time_ns()
     world.clock.now_ns = lambda: frozen + 1_000_000
 
@@ -274,19 +274,19 @@ State = tuple[Kind, bytes, bool]
 
 
 def take(world: World, step: Step) -> set[str]:
-    """Do one thing as a user would; the paths a watcher would tell."""
+    """Perform one user action, and return the paths that a watcher would report."""
     act, path, value = step
     paths = {path, value} if act is move else {path}
     named = spots(world.path, paths)
     with suppress(OSError):
         act(world.path, world.path / path, value)
     named |= spots(world.path, paths)
-    # A watcher tells of the folders that were made on the way as well.
+    # A watcher also reports the parent directories that were created.
     return named | {str(above) for one in named for above in Path(one).parents} - {"."}
 
 
 def spots(root: Path, paths: set[str]) -> set[str]:
-    """Where paths really are, for what is written through a link."""
+    """Add the real locations of paths that are written through a symlink."""
     places = {root / path for path in paths}
     real = {Path(os.path.realpath(place.parent)) / place.name for place in places}
     real |= {Path(os.path.realpath(place)) for place in places}
@@ -365,7 +365,7 @@ def check(world: World, named: set[str]) -> None:
     states = told(found)
     assert states.keys() >= differing
     assert all(states[path] == now.get(path) for path in states)
-    # A folder is told before what is in it, so that it can be made first.
+    # A directory is reported before its contents, so that it can be created first.
     order = [path for path, state in states.items() if state is not None]
     for path in order:
         above = path.rpartition("/")[0]

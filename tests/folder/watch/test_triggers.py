@@ -1,4 +1,4 @@
-"""When a watched folder needs a pass, and what that looks at."""
+"""When a watched folder needs a sync pass, and which paths that pass scans."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
     reasons = PassTriggers()
     reasons.add_local(["x"])
     reasons.next(0)
-    reasons.add_remote(["x"], "ours")  # before the answer was recorded
+    reasons.add_remote(["x"], "ours")  # before the response was recorded
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     assert reasons.next(0) is None
     reasons.add_remote(["x"], "ours")  # or after that
@@ -46,7 +46,7 @@ def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool
     for root in told:
         reasons.add_remote(["x"], root)
     assert reasons.next(0) == ScanScope("remote", frozenset())
-    # The same state as before is news to who has read another one since.
+    # An earlier root hash is a change again once the client has read a different one.
     reasons.pass_ended(RemainingWork(root_hash="theirs"), {}, 0, is_much=False)
     reasons.add_remote(["x"], "ours")
     assert reasons.next(0) == ScanScope("remote", frozenset())
@@ -101,7 +101,7 @@ def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else()
 
 
 def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -> None:
-    """Only then is it read where dates do not tell of every change."""
+    """A file is only read on disks with unreliable timestamps if the pass names its path."""
     reasons = PassTriggers()
     reasons.add_local(SOME)
     reasons.add_local(None)
