@@ -105,7 +105,7 @@ def test_chmod_syncs_in_both_directions(
         assert a.sync().changes == b.sync().changes == 0
 
 
-def test_a_reopened_file_reaches_clients_that_were_away_as_far_as_their_umask_allows(
+def test_a_widened_mode_reaches_offline_clients_as_far_as_their_umask_allows(
     person: Make,
 ) -> None:
     a, away, strict, new = map(person, ("a", "away", "strict", "new"))
@@ -124,7 +124,7 @@ def test_a_reopened_file_reaches_clients_that_were_away_as_far_as_their_umask_al
     assert (away.read("f"), mode(away)) == ("edited", 0o644)
 
 
-def test_a_private_copy_is_not_opened_because_a_program_saved_by_delete_and_create(
+def test_a_save_by_delete_and_create_does_not_widen_a_restricted_mode(
     a: Person, b: Person, c: Person
 ) -> None:
     share_private(a, b)
@@ -204,7 +204,7 @@ def test_permissions_are_learned_for_files_that_an_older_client_synced(
     assert [headers["X-AeorSync-Mode"] for headers in told] == ["644", "644"]
 
 
-def test_an_older_node_is_not_asked_to_open_a_file(
+def test_a_widened_mode_is_not_sent_to_an_older_node(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = SyncCalls.blob_config
@@ -235,7 +235,7 @@ def test_mode_changes_and_new_empty_files_are_handled_in_a_private_folder(
         assert (mode(a), mode(b)) == (bits, bits)
 
 
-def test_a_private_folder_opens_no_copy_without_a_chmod(node: NodeProcess, tmp_path: Path) -> None:
+def test_a_private_folder_widens_no_mode_without_a_chmod(node: NodeProcess, tmp_path: Path) -> None:
     diary = Diary(node, f"/{tmp_path.name}", tmp_path)
     a, b = diary.home(), diary.home()
     a.write("f", "text")
@@ -249,7 +249,7 @@ def test_a_private_folder_opens_no_copy_without_a_chmod(node: NodeProcess, tmp_p
 
 
 @pytest.mark.parametrize("how", ["rename", "rename a synced file", "delete and create"])
-def test_a_program_that_replaces_a_private_file_opens_no_other_copy(
+def test_replacing_a_restricted_file_does_not_widen_the_mode_of_other_copies(
     a: Person, b: Person, c: Person, how: str
 ) -> None:
     share_private(a, b)
@@ -265,7 +265,7 @@ def test_a_program_that_replaces_a_private_file_opens_no_other_copy(
     assert (a.read("f"), mode(a), mode(c)) == ("saved", 0o600, 0o600)
 
 
-def test_a_folder_that_is_copied_back_without_modes_opens_no_other_copy(
+def test_restoring_a_folder_without_modes_does_not_widen_other_copies(
     a: Person, b: Person
 ) -> None:
     share_private(a, b)
@@ -278,7 +278,7 @@ def test_a_folder_that_is_copied_back_without_modes_opens_no_other_copy(
     assert (a.read("f"), mode(a)) == ("edited", 0o600)
 
 
-def test_restoring_a_version_that_was_open_opens_no_copy(a: Person, b: Person) -> None:
+def test_restoring_a_world_readable_version_does_not_widen_the_mode(a: Person, b: Person) -> None:
     share_private(a, b)
     chmod(a, 0o644)
     a.sync()
