@@ -42,7 +42,7 @@ def test_a_private_key_stays_private_on_all_machines(
 
 
 @pytest.mark.parametrize("how", ["edited", "new times", "moved"])
-def test_what_became_private_while_it_changed_is_private_everywhere(
+def test_a_mode_restricted_together_with_another_change_is_synced(
     a: Person, b: Person, how: str
 ) -> None:
     wanted = {"key": 0o600, "team": 0o640, "tool": 0o700}
@@ -57,7 +57,7 @@ def test_what_became_private_while_it_changed_is_private_everywhere(
     assert sorted(modes(b).values()) == sorted(wanted.values())
 
 
-def test_the_copy_of_a_private_version_is_private(a: Person, b: Person) -> None:
+def test_the_conflict_copy_of_a_restricted_file_is_restricted(a: Person, b: Person) -> None:
     for who in (a, b):
         who.write("key", str(who.path))
         (who.path / "key").chmod(0o600)
@@ -66,7 +66,7 @@ def test_the_copy_of_a_private_version_is_private(a: Person, b: Person) -> None:
 
 
 @pytest.mark.parametrize("is_new", [True, False])
-def test_a_program_that_is_unpacked_again_while_it_is_sent_stays_a_program(
+def test_an_executable_that_is_recreated_during_upload_stays_executable(
     a: Person, b: Person, *, is_new: bool
 ) -> None:
     if not is_new:  # of the same size, so that the scan reads it, not the upload
