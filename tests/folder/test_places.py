@@ -38,7 +38,7 @@ def source(request: pytest.FixtureRequest, tmp_path: Path) -> Path | None:
     return None if request.param == "disk" else tmp_path / "elsewhere"
 
 
-def test_a_disk_in_the_folder_that_is_not_mounted_today_deletes_nothing_for_others(
+def test_an_unmounted_disk_inside_the_folder_deletes_nothing_for_others(
     a: Person, b: Person, person: Make, source: Path | None
 ) -> None:
     share(a, b, "films/one", "notes")
@@ -72,7 +72,7 @@ def test_nothing_is_written_onto_a_disk_that_is_mounted_in_the_folder(
     assert {"media/films/one", "media/films/two"} <= on_server(person)
 
 
-def test_a_folder_with_a_disk_in_it_can_be_renamed(a: Person, b: Person) -> None:
+def test_a_directory_that_contains_a_mount_point_can_be_renamed(a: Person, b: Person) -> None:
     share(a, b, "media/films/one", "media/song")
     with mounted(a.path / "media/films"):
         a.sync()
@@ -111,7 +111,7 @@ def test_conflict_copies_on_an_unmounted_disk_are_kept(a: Person, b: Person) -> 
 
 
 # Symlinks that replace directories
-def test_a_folder_that_became_a_link_to_a_larger_disk_stays_for_others(
+def test_a_directory_replaced_by_a_symlink_to_another_disk_is_kept_for_others(
     a: Person, b: Person, tmp_path: Path
 ) -> None:
     share(a, b, "films/one", "docs/x")
@@ -243,7 +243,7 @@ def test_a_log_with_a_printed_root_key_is_never_uploaded(
     assert b.texts == {"nohup.out": "nohup.out"}
 
 
-def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_there(
+def test_a_data_folder_uploaded_by_an_older_client_survives_remote_deletion(
     a: Person, b: Person, c: Person, data: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shutil.copytree(data, a.path / "data.aeorsync")
@@ -262,7 +262,7 @@ def test_a_data_folder_that_an_older_client_sent_stays_here_when_it_is_deleted_t
     assert all("data.aeorsync/signing.key" in who.names for who in (a, b))
 
 
-def test_who_syncs_a_data_folder_itself_sends_nothing_of_it(
+def test_syncing_a_data_folder_directly_uploads_nothing(
     a: Person, person: Make, data: Path
 ) -> None:
     shutil.copytree(data, a.path, dirs_exist_ok=True)
