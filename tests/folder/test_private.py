@@ -46,7 +46,7 @@ def remarks(home):
     return [event.message for event in home.events if isinstance(event, Noted)]
 
 
-def test_links_modes_empty_things_and_the_longest_names_arrive_and_go_again(diary):
+def test_symlinks_modes_empty_entries_and_longest_names_are_synced_and_deleted(diary):
     a, b = diary.home(), diary.home()
     a.write(f"{LONG}/{LONG}", "deep")
     a.write("run", "")
@@ -62,7 +62,7 @@ def test_links_modes_empty_things_and_the_longest_names_arrive_and_go_again(diar
     assert a.names == ["empty", "link", "link/file", "run"]
 
 
-def test_a_move_sends_only_seals_and_an_insertion_only_the_pieces_around_it(diary):
+def test_a_move_transfers_no_content_and_an_insertion_only_nearby_chunks(diary):
     a, b = diary.home(), diary.home()
     data = random.Random(1).randbytes(2_000_000)
     (a.path / "film").write_bytes(data)
@@ -75,7 +75,7 @@ def test_a_move_sends_only_seals_and_an_insertion_only_the_pieces_around_it(diar
     in_step(a, b)
 
 
-def test_a_path_that_is_too_long_once_encrypted_is_a_problem_of_its_name(diary):
+def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
     a = diary.home()
     a.write("d/" * 95 + "file", "deep")
     a.write("other", "goes on")
@@ -90,7 +90,7 @@ def test_a_path_that_is_too_long_once_encrypted_is_a_problem_of_its_name(diary):
     [("plan", "copy goes"), (LONG, "file goes"), (LONG, "copy replaces it")],
     ids=lambda text: text[:16],
 )
-def test_a_conflict_settled_for_the_side_with_the_earlier_clock_is_no_forgery(diary, name, choice):
+def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forgery(diary, name, choice):
     a, b, away = diary.home(clock=Skewed(YEAR_MS)), diary.home(), diary.home()
     a.write(name, "first")
     sync(a, b, away)
@@ -110,7 +110,7 @@ def test_a_conflict_settled_for_the_side_with_the_earlier_clock_is_no_forgery(di
     assert away.read(name) == ("of b again" if choice == "copy goes" else "of a")
 
 
-def test_the_side_that_stays_when_the_other_is_deleted_is_not_taken_for_deleted(tmp_path):
+def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path):
     with pair(tmp_path) as nodes, randomness.drawn_from(random.Random(1)):
         diary = Diary(nodes[0], "/diary", tmp_path)
         a, b = diary.home(nodes[0]), diary.home(nodes[1])
@@ -144,7 +144,7 @@ def test_equal_files_from_two_devices_are_resolved_automatically(diary):
     assert (a.names, a.status().conflicts) == (["other", "photo"], ())
 
 
-def test_a_node_that_drops_one_side_of_a_conflict_is_noticed_and_the_copy_stays(diary):
+def test_a_node_that_drops_a_conflict_version_is_detected_and_the_copy_is_kept(diary):
     a, b = diary.home(), diary.home()
     a.write("plan", "of a")
     b.write("plan", "of b")
@@ -223,7 +223,7 @@ def test_compacted_deletion_records_still_work_for_an_offline_device(diary, monk
     assert away.names == ["f5"]
 
 
-def test_a_commit_whose_answer_was_lost_is_neither_a_conflict_nor_a_forgery(diary):
+def test_a_commit_with_a_lost_response_is_neither_a_conflict_nor_a_forgery(diary):
     a, b = diary.home(), diary.home()
     a.write("edited", "one")
     a.write("deleted", "two")
@@ -332,7 +332,7 @@ def test_a_plain_sync_of_a_parent_uploads_nothing_into_the_private_folder(
     assert not any(secret.encode() in pack.read_bytes() for pack in node.data.rglob("*.pack"))
 
 
-def test_deleted_versions_that_come_back_as_a_conflict_of_their_own_are_noticed(diary):
+def test_deleted_versions_replayed_as_a_conflict_are_detected_as_forged(diary):
     a, old = diary.home(), []
     for text in ("one", "two"):
         a.write("plan", text)
@@ -346,7 +346,7 @@ def test_deleted_versions_that_come_back_as_a_conflict_of_their_own_are_noticed(
     assert forged(a.sync()) == forged(diary.home().sync()) == {"plan"}
 
 
-def test_releasing_a_forged_path_allows_no_deletion_that_waits(diary):
+def test_releasing_a_forged_path_does_not_release_held_deletions(diary):
     a = diary.home()
     a.write("plan", "text")
     a.sync()
