@@ -78,7 +78,7 @@ def test_changes_that_the_server_silently_lost_are_uploaded_again(
 
 
 @pytest.mark.parametrize("another", ["edits", "deletes"])
-def test_an_edit_that_the_server_forgot_is_not_lost_to_what_another_does(
+def test_an_edit_that_the_server_lost_survives_changes_by_another_client(
     a: Person, b: Person, another: str
 ) -> None:
     commit_and_lose(a, lambda: a.write("x", "after"))
@@ -89,7 +89,7 @@ def test_an_edit_that_the_server_forgot_is_not_lost_to_what_another_does(
     assert a.held == b.held == (["after", "by b", "y"] if another == "edits" else ["after", "y"])
 
 
-def test_a_deletion_that_the_server_forgot_leaves_all_equal(a: Person, b: Person) -> None:
+def test_folders_converge_after_the_server_lost_a_deletion(a: Person, b: Person) -> None:
     commit_and_lose(a, lambda: a.delete("x"))
     sync(a, b, a)
     assert are_equal(a, b)
@@ -113,7 +113,7 @@ def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
 
 @pytest.mark.usefixtures("unnamed")
 @pytest.mark.parametrize("name", ["old", "new"])
-def test_what_an_old_server_forgot_is_not_given_up_for_it(
+def test_local_changes_that_an_old_server_lost_are_not_discarded(
     a: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
     a.make("old")
@@ -127,7 +127,7 @@ def test_what_an_old_server_forgot_is_not_given_up_for_it(
     assert a.texts == {"old": "old", name: "after"}
 
 
-def test_the_recommended_release_accepts_a_server_that_forgot(
+def test_the_recommended_release_command_accepts_a_rolled_back_server(
     a: Person, b: Person, host: Host, loop: asyncio.Runner
 ) -> None:
     a.write("x", "old")
@@ -196,7 +196,7 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
 
 
 # Cases that are not a rollback of the server
-def test_a_deletion_by_one_who_had_seen_the_version_is_done_here(a: Person, b: Person) -> None:
+def test_a_deletion_by_a_client_that_saw_the_version_is_applied_locally(a: Person, b: Person) -> None:
     a.make("x")
     killed_after_commit(a)
     b.sync()
@@ -215,7 +215,7 @@ def test_a_file_recreated_after_a_deletion_is_downloaded(a: Person, b: Person) -
     assert a.held == ["d/x"]
 
 
-def test_who_may_write_and_not_read_sends_nothing_twice(a: Person, host: Host) -> None:
+def test_a_write_only_key_uploads_nothing_twice(a: Person, host: Host) -> None:
     a.token, _ = host.here.make_key(rules=(KeyRule("/**", "c-u-----"), KeyRule("/", "c-u-----")))
     for text in ("1", "22"):
         a.write("x", text)
@@ -300,7 +300,7 @@ def test_one_of_two_old_servers_behind_one_address_may_lag(
 
 
 # A different server
-def test_another_cluster_in_its_place_changes_nothing_until_the_first_is_forgotten(
+def test_a_different_cluster_is_refused_until_the_ledger_is_deleted(
     a: Person, b: Person, hosts: Callable[..., Host]
 ) -> None:
     a.write("both", "of the first")
@@ -341,7 +341,7 @@ def test_a_cluster_with_a_new_signing_key_is_the_same_one(
 
 
 @pytest.mark.usefixtures("unnamed")
-def test_a_listing_that_we_asked_for_ourselves_is_doubted_as_well(
+def test_a_client_requested_full_listing_is_also_checked_for_a_rollback(
     a: Person, b: Person, hosts: Callable[..., Host]
 ) -> None:
     a.make("x")
