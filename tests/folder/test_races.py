@@ -110,7 +110,7 @@ def test_nothing_outside_is_touched_while_folders_are_swapped_for_links(
     assert looks(outside) == before
 
 
-def test_a_scan_reads_nothing_outside_though_folders_become_links_under_it(
+def test_a_scan_reads_nothing_outside_when_directories_become_symlinks(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outside, digest = tmp_path / "outside", listing.digest
@@ -188,7 +188,7 @@ def test_a_file_saved_during_a_replacement_race_is_kept(
     assert texts(root.path)["file"] == moments[-1]
 
 
-def test_a_write_at_the_very_moment_we_set_the_time_of_a_file_is_seen(
+def test_a_write_while_the_modification_time_is_being_set_is_detected(
     a: Person, b: Person
 ) -> None:
     share(a, b, "x", "y")
@@ -228,7 +228,7 @@ def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: Wor
     assert list(world.scan()) == ["file"]
 
 
-def test_a_tree_that_goes_away_while_it_is_scanned_ends_no_scan(world: World) -> None:
+def test_a_tree_deleted_during_a_scan_does_not_abort_the_scan(world: World) -> None:
     chance = random.Random(1)
 
     def churn() -> None:
