@@ -197,7 +197,7 @@ def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> 
     assert are_equal(a, b)
 
 
-def test_a_postponed_deletion_needs_a_new_proof(a, b, lose_bytes) -> None:
+def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, lose_bytes) -> None:
     delete_and_rename(a, b)
     forget(b)
     crash = patch("aeorsync.folder.sync_pass.pull", side_effect=KeyboardInterrupt)
@@ -290,7 +290,7 @@ def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) 
     assert "secret" in b.names
 
 
-def test_no_purge_notice_for_files_that_a_private_folder_keeps_from_being_uploaded(a, b) -> None:
+def test_no_purge_notice_for_files_that_a_private_folder_blocks_from_upload(a, b) -> None:
     share(a, b, "keep", "vault/secret")
     a.ask("POST", "/system/purges", json={"path": f"{a.remote}/vault/secret"})
     a.ask("DELETE", f"/files{a.remote}/vault?recursive=true")
