@@ -227,7 +227,7 @@ def test_a_directory_with_ignored_files_that_became_a_file_is_a_clash(
 
 
 @pytest.mark.parametrize("then", ["deleted", "replaced by a file"])
-def test_a_directory_with_a_conflict_in_it_goes_in_one_pass(
+def test_a_directory_that_contains_a_conflict_is_deleted_in_one_pass(
     a: Person, b: Person, then: str
 ) -> None:
     contend(a, b, path="d/e/f.txt")
