@@ -94,7 +94,7 @@ async def test_damaged_chunks_are_fetched_again_after_a_server_check(
     assert are_equal(a, b)
 
 
-async def test_a_conflict_copy_comes_in_pieces_and_again_if_they_were_damaged(
+async def test_a_conflict_copy_is_downloaded_in_parts_and_again_if_they_are_corrupt(
     a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a.write("film", big[:1_500_000])
@@ -107,7 +107,7 @@ async def test_a_conflict_copy_comes_in_pieces_and_again_if_they_were_damaged(
     assert max(map(len, asked)) <= 4
 
 
-def test_a_large_file_that_has_no_folder_here_is_listed_and_the_rest_goes_on(
+def test_a_large_file_whose_local_parent_is_a_file_is_reported_as_a_clash(
     a: Person, b: Person, big: bytes
 ) -> None:
     share(a, b, "d/x")
@@ -146,7 +146,7 @@ def open_files() -> list[Path]:
     return [handle.resolve() for handle in Path("/proc/self/fd").iterdir()]
 
 
-async def test_who_stops_it_does_not_wait_until_a_huge_file_is_read(a: Person) -> None:
+async def test_stopping_the_watcher_does_not_wait_for_a_huge_file_to_be_read(a: Person) -> None:
     a.make("image")
     await a.synced()
     os.truncate(a.path / "image", 20_000_000_000)
