@@ -54,7 +54,7 @@ async def is_gone(who: Person, *paths: str) -> None:
     await until(lambda: not any((who.path / path).exists() for path in paths))
 
 
-async def test_what_changes_while_the_watcher_opens_is_not_missed(a: Person) -> None:
+async def test_changes_made_while_the_watcher_starts_are_not_missed(a: Person) -> None:
     enter = Watch.__aenter__
 
     async def late(watch: Watch) -> Watch:
@@ -82,7 +82,7 @@ async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person
     assert are_equal(a, b)
 
 
-async def test_one_saved_file_causes_one_pass_and_what_others_save_meanwhile_still_comes(
+async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive(
     a: Person, b: Person
 ) -> None:
     async with watched(a, b):
@@ -178,7 +178,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     assert are_equal(a, b)
 
 
-async def test_all_is_compared_from_time_to_time(a: Person) -> None:
+async def test_the_watcher_runs_a_full_scan_periodically(a: Person) -> None:
     a.options = Options(rescan_s=0.2)
     async with watched(a):
         await until(lambda: PassStarted("interval", is_full=True) in a.events[1:])
@@ -220,7 +220,7 @@ async def test_a_key_that_is_refused_is_a_clear_error_and_ends_the_watch(a: Pers
 
 
 # Mass deletions
-async def test_too_many_deletions_wait_while_all_else_goes_on_until_a_person_releases_them(
+async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
     a: Person, b: Person
 ) -> None:
     a.options, names = Options(), [f"build/{number}" for number in range(32)]
@@ -273,7 +273,7 @@ async def test_a_dry_run_does_not_use_up_a_release(a: Person) -> None:
     assert (await a.synced()).deleted_remote == 1
 
 
-async def test_while_the_deletion_of_a_file_waits_so_does_that_of_its_conflict_copy(
+async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
     a: Person, b: Person
 ) -> None:
     await asyncio.to_thread(contend, a, b)
@@ -286,7 +286,7 @@ async def test_while_the_deletion_of_a_file_waits_so_does_that_of_its_conflict_c
     assert a.names == b.names == []
 
 
-async def test_a_release_lets_no_more_happen_than_what_waited(a: Person, b: Person) -> None:
+async def test_a_release_applies_only_to_the_deletions_that_were_held(a: Person, b: Person) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("0"))
     a.make(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
     await a.synced()
