@@ -27,7 +27,7 @@ def folder(root: SafeRoot) -> Iterator[Directory]:
 
 
 @pytest.mark.parametrize("lacks", ["nothing", "swaps", "swaps and links"])
-def test_a_file_takes_its_place_whole_and_never_that_of_what_was_not_expected(
+def test_a_file_is_replaced_atomically_and_only_if_its_fingerprint_matches(
     root: SafeRoot, folder: Directory, monkeypatch: pytest.MonkeyPatch, lacks: str
 ) -> None:
     if "swaps" in lacks:  # as a network disk
@@ -53,7 +53,7 @@ def test_a_file_takes_its_place_whole_and_never_that_of_what_was_not_expected(
 
 
 @pytest.mark.parametrize("verb", ["place", "remove"])
-def test_what_another_program_is_writing_to_stays(
+def test_a_file_that_another_program_is_writing_is_not_replaced_or_removed(
     root: SafeRoot, folder: Directory, verb: str
 ) -> None:
     (root.path / "log").write_text("one\n")
@@ -65,7 +65,7 @@ def test_what_another_program_is_writing_to_stays(
 
 
 @pytest.mark.parametrize("verb", ["place", "remove"])
-def test_a_file_that_cannot_be_checked_once_it_has_made_way_gets_its_name_back(
+def test_a_displaced_file_that_cannot_be_checked_gets_its_name_back(
     root: SafeRoot, folder: Directory, monkeypatch: pytest.MonkeyPatch, verb: str
 ) -> None:
     (root.path / "log").write_text("mine")
@@ -76,7 +76,7 @@ def test_a_file_that_cannot_be_checked_once_it_has_made_way_gets_its_name_back(
     assert texts(root.path) == {"log": "mine"}
 
 
-def test_no_way_leads_through_a_link(root: SafeRoot, folder: Directory, tmp_path: Path) -> None:
+def test_symlinks_are_never_followed(root: SafeRoot, folder: Directory, tmp_path: Path) -> None:
     (tmp_path / "outside").mkdir()
     (tmp_path / "outside/file").touch()
     (root.path / "link").symlink_to(tmp_path / "outside")
@@ -103,7 +103,7 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     assert (secret.stat().st_mode & 0o7777, secret.stat().st_mtime_ns) == (0o640, 7)
 
 
-def test_what_replaces_a_file_is_for_the_same_people(root: SafeRoot, folder: Directory) -> None:
+def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(root: SafeRoot, folder: Directory) -> None:
     plan, owners = root.path / "plan", attrgetter("st_uid", "st_gid", "st_mode")
     plan.write_text("old")
     if os.geteuid() == 0:
@@ -121,7 +121,7 @@ def test_what_replaces_a_file_is_for_the_same_people(root: SafeRoot, folder: Dir
     assert os.getxattr(plan, "system.posix_acl_access") == people
 
 
-def test_links_are_put_and_moved_as_they_are_and_only_an_empty_folder_goes(
+def test_symlinks_are_placed_and_moved_and_only_empty_directories_are_removed(
     root: SafeRoot, folder: Directory
 ) -> None:
     with closing(folder.stage_link("/nowhere", 5)) as staged:
@@ -137,7 +137,7 @@ def test_links_are_put_and_moved_as_they_are_and_only_an_empty_folder_goes(
     assert texts(root.path) == {}
 
 
-def test_a_move_takes_no_name_that_is_taken(root: SafeRoot, folder: Directory) -> None:
+def test_a_move_does_not_overwrite_an_existing_file(root: SafeRoot, folder: Directory) -> None:
     for name in ("one", "two"):
         (root.path / name).write_text(name)
     with pytest.raises(ChangedError):
@@ -157,7 +157,7 @@ def test_nothing_is_put_in_a_folder_that_was_moved_away(root: SafeRoot, tmp_path
     assert texts(tmp_path / "away") == {}
 
 
-def test_two_names_that_the_disk_takes_for_one_are_told(
+def test_names_that_collide_on_a_case_insensitive_disk_are_reported(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (root.path / "README").write_text("mine")
@@ -192,7 +192,7 @@ def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
     assert list(texts(root.path)) == ["etc"]
 
 
-def test_what_an_earlier_run_staged_is_taken_up_only_if_it_is_ours(
+def test_a_staged_file_is_not_resumed_if_it_is_hard_linked_or_a_symlink(
     root: SafeRoot, folder: Directory, tmp_path: Path
 ) -> None:
     with closing(folder.stage()) as staged:
@@ -218,7 +218,7 @@ def test_reading_a_file_leaves_its_access_time(root: SafeRoot, folder: Directory
     assert (root.path / "file").stat().st_atime_ns == 1_000
 
 
-def test_a_folder_is_listed_from_its_start_whoever_listed_it_before(root: SafeRoot) -> None:
+def test_a_directory_is_listed_from_its_start_regardless_of_its_offset(root: SafeRoot) -> None:
     """sshfs cannot rewind a directory, so the second scan reported all files as deleted."""
     (root.path / "file").write_text("x")
     with root.folder() as folder:
@@ -226,7 +226,7 @@ def test_a_folder_is_listed_from_its_start_whoever_listed_it_before(root: SafeRo
         assert [entry.name for entry in entries(folder.handle)] == ["file"]
 
 
-def test_a_file_stays_as_it_is_under_its_other_names(
+def test_changing_metadata_does_not_affect_other_hard_links_of_a_file(
     root: SafeRoot, folder: Directory, tmp_path: Path
 ) -> None:
     photo, backup = root.path / "photo", tmp_path / "backup"
@@ -262,7 +262,7 @@ def test_a_replaced_file_keeps_its_extended_attributes(
     assert {name: os.getxattr(tagged, name) for name in os.listxattr(tagged)} == attributes
 
 
-def test_a_replaced_file_loses_the_attributes_that_vouch_for_its_old_content(
+def test_a_replaced_file_loses_its_capability_and_ima_attributes(
     root: SafeRoot, folder: Directory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (root.path / "tool").write_text("old")
