@@ -40,7 +40,7 @@ def replug(ledger: Ledger) -> None:
     ledger.journal.root = "7:7"
 
 
-def test_a_folder_noted_before_there_were_ids_gets_one(ledger: Ledger, folder: Path) -> None:
+def test_a_folder_from_a_ledger_without_ids_gets_an_id(ledger: Ledger, folder: Path) -> None:
     found = folder.stat().st_ino, os.statvfs(folder).f_fsid
     ledger.journal.root = f"{found[0]}:{found[1]}"
     mark = sync(ledger, folder).mark
@@ -51,7 +51,7 @@ def test_a_folder_noted_before_there_were_ids_gets_one(ledger: Ledger, folder: P
 
 
 @pytest.mark.usefixtures("stick")
-def test_a_stick_is_known_by_its_id_whatever_its_numbers(ledger: Ledger, folder: Path) -> None:
+def test_a_usb_stick_is_recognized_by_its_id_although_its_inodes_change(ledger: Ledger, folder: Path) -> None:
     first = sync(ledger, folder)
     replug(ledger)
     assert sync(ledger, folder) == first
@@ -63,7 +63,7 @@ def test_a_stick_is_known_by_its_id_whatever_its_numbers(ledger: Ledger, folder:
         sync(ledger, folder)
 
 
-def test_a_removed_id_is_put_back_where_the_disk_knows_the_folder(
+def test_a_removed_id_is_restored_if_the_inode_identifies_the_folder(
     ledger: Ledger, folder: Path
 ) -> None:
     first = sync(ledger, folder)
@@ -102,7 +102,7 @@ def test_two_clients_that_open_a_new_folder_give_it_one_id(folder: Path) -> None
         first.check()
 
 
-def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, folder: Path) -> None:
+def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(ledger: Ledger, folder: Path) -> None:
     first = sync(ledger, folder)
     folder.rename(folder.with_name("original"))
     shutil.copytree(folder.with_name("original"), folder)
@@ -112,7 +112,7 @@ def test_a_copy_has_the_id_and_is_another_folder(ledger: Ledger, folder: Path) -
 
 
 @pytest.mark.usefixtures("stick")
-def test_the_file_of_the_id_takes_no_part(world: World) -> None:
+def test_the_id_file_is_not_synced(world: World) -> None:
     world.root.ensure_id()
     assert (world.path / FILE).exists()
     (world.path / "sub").mkdir()
@@ -127,7 +127,7 @@ def test_the_file_of_the_id_takes_no_part(world: World) -> None:
 
 @pytest.mark.usefixtures("stick")
 @pytest.mark.parametrize("number", [errno.EPERM, errno.EOPNOTSUPP])
-def test_a_stick_that_refuses_permissions_gets_its_id_and_is_not_taken_to_keep_them(
+def test_a_stick_that_refuses_chmod_gets_an_id_and_counts_as_without_modes(
     ledger: Ledger, folder: Path, number: int
 ) -> None:
     with patch.object(os, "fchmod", side_effect=OSError(number, "refused")):
@@ -136,7 +136,7 @@ def test_a_stick_that_refuses_permissions_gets_its_id_and_is_not_taken_to_keep_t
             assert not root.has_modes
 
 
-def test_where_nothing_can_be_written_the_numbers_have_to_do(
+def test_a_read_only_folder_is_identified_by_inode_and_file_system_id(
     ledger: Ledger, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
 
