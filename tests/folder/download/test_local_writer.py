@@ -8,7 +8,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import ConflictCopy, Fingerprint
 
 
-def test_conflict_copies_are_known_by_the_new_name(tmp_path: Path) -> None:
+def test_conflict_copy_records_move_to_the_new_directory_name(tmp_path: Path) -> None:
     look = Fingerprint(Kind.FILE, 5, 7, 9, 11, executable=False)
     with Ledger(tmp_path / "ledger.sqlite3") as ledger:
         ledger.add_copy("docs/in/copy", ConflictCopy("docs/in/a", "v", "etag", b"hash", look))
