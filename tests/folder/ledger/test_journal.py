@@ -88,7 +88,7 @@ def add_row(ledger: Ledger, name: str, text: str) -> None:
 @pytest.mark.parametrize(
     ("name", "text", "attribute", "value"), FORMS, ids=[name for name, *_ in FORMS]
 )
-def test_every_note_is_read_and_written_as_released_clients_do(
+def test_every_journal_row_is_read_and_written_in_the_released_format(
     ledger: Ledger, name: str, text: str, attribute: str, value: Any
 ) -> None:
     add_row(ledger, name, text)
@@ -106,7 +106,7 @@ def test_every_note_is_read_and_written_as_released_clients_do(
     assert rows(ledger) == {name: EXTENDED.get(name, text)}
 
 
-def test_notes_of_a_later_client_stay(ledger: Ledger) -> None:
+def test_unknown_rows_of_a_newer_client_are_kept(ledger: Ledger) -> None:
     add_row(ledger, "something new", "1")
     add_row(ledger, "new", "2")
     ledger.journal.cursor = "c"
@@ -128,7 +128,7 @@ def test_the_journal_is_read_once_for_all_passes(ledger: Ledger) -> None:
         assert len(asked) == 1
 
 
-def test_a_refused_write_is_not_in_memory(ledger: Ledger) -> None:
+def test_a_failed_write_does_not_change_the_cache(ledger: Ledger) -> None:
     ledger.journal.cursor = "before"
     pages = ledger.select("PRAGMA page_count")[0][0]
     ledger.select(f"PRAGMA max_page_count = {pages}")
@@ -137,7 +137,7 @@ def test_a_refused_write_is_not_in_memory(ledger: Ledger) -> None:
     assert ledger.journal.cursor == "before"
 
 
-def test_nobody_sees_what_may_still_be_undone(ledger: Ledger) -> None:
+def test_other_threads_do_not_see_uncommitted_changes(ledger: Ledger) -> None:
     seen: list[str | None] = []
     reader = threading.Thread(target=lambda: seen.append(ledger.journal.cursor))
     with suppress(ZeroDivisionError), ledger.transaction():
@@ -149,7 +149,7 @@ def test_nobody_sees_what_may_still_be_undone(ledger: Ledger) -> None:
     assert seen == [None]
 
 
-def test_tombstones_tell_what_was_deleted_for_sixty_days(ledger: Ledger) -> None:
+def test_tombstones_record_deletions_for_sixty_days(ledger: Ledger) -> None:
     tombstones = ledger.journal.tombstones
     assert not tombstones
     tombstones.add(
@@ -180,7 +180,7 @@ STEPS = st.one_of(
 
 @settings(max_examples=20)
 @given(blocks=st.lists(st.tuples(st.booleans(), st.lists(STEPS, max_size=4)), max_size=8))
-def test_memory_has_what_the_disk_has_whatever_was_undone(
+def test_the_cache_matches_the_disk_after_any_rollback(
     tmp_path_factory: pytest.TempPathFactory, blocks: list[tuple[bool, list[tuple[str, Any]]]]
 ) -> None:
     with Ledger(tmp_path_factory.mktemp("ledger") / "ledger.sqlite3") as ledger:
