@@ -29,7 +29,7 @@ def file(data: bytes = b"bytes") -> SyncedState:
     return SyncedState(FILE, 11, content.hash, content.chunks, '"etag"', "version", is_racy=True)
 
 
-def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
+def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
     link = SyncedState(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
     ledger.record([("a", SyncedState(FOLDER)), ("a/file", file()), ("a/link", link)])
     ledger.close()
@@ -42,7 +42,7 @@ def test_what_is_recorded_is_there_after_a_restart(ledger: Ledger) -> None:
         assert again.count() == 2
 
 
-def test_what_is_below_a_folder_is_not_what_only_begins_like_it(ledger: Ledger) -> None:
+def test_paths_below_a_directory_exclude_siblings_with_the_same_prefix(ledger: Ledger) -> None:
     paths = ["a", "a/b", "a/b/c", "a b", "a b/c", "a0", "a0/c", "a-", "a-/c"]
     ledger.record((path, file()) for path in paths)
     assert [path for path, _ in ledger.below("a")] == ["a/b", "a/b/c"]
@@ -50,7 +50,7 @@ def test_what_is_below_a_folder_is_not_what_only_begins_like_it(ledger: Ledger) 
     assert [path for path, _ in ledger.below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
 
 
-def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
+def test_a_transaction_is_atomic(ledger: Ledger) -> None:
     ledger.record([("a/kept", file())])
     with suppress(RuntimeError), ledger.transaction():
         ledger.record([("b/new", file())])
@@ -62,7 +62,7 @@ def test_a_transaction_is_whole_or_nothing(ledger: Ledger) -> None:
     assert ledger.synced_state("b/new") == file()
 
 
-def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger: Ledger) -> None:
+def test_a_non_durable_transaction_is_atomic_and_later_writes_are_durable(ledger: Ledger) -> None:
     with ledger.transaction(durable=False):
         ledger.record([("a", file())])
     with suppress(RuntimeError), ledger.transaction(durable=False):
@@ -74,7 +74,7 @@ def test_what_lasts_later_is_all_or_nothing_and_what_lasts_takes_it_along(ledger
     assert (ledger.synced_state("a"), ledger.synced_state("b")) == (file(), None)
 
 
-def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -> None:
+def test_changing_a_row_invalidates_the_listing_digest_of_its_directory(ledger: Ledger) -> None:
     ledger.record([("a/file", file())])
     copy = ConflictCopy("a/file", "v", '"e"', b"content", FILE)
     for change in (
@@ -90,7 +90,7 @@ def test_whatever_changes_a_row_has_its_folder_looked_at_again(ledger: Ledger) -
         assert ledger.listing_digest("a") is None
 
 
-def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:
+def test_a_corrupt_ledger_raises_an_error_with_advice(ledger: Ledger) -> None:
     ledger.record((f"{number}/file", file()) for number in range(200))
     ledger.close()
     data = bytearray(ledger.path.read_bytes())
@@ -100,7 +100,7 @@ def test_a_damaged_ledger_says_so_and_what_to_do(ledger: Ledger) -> None:
         Ledger(ledger.path)
 
 
-def test_a_ledger_that_is_damaged_further_in_says_so_too(ledger: Ledger) -> None:
+def test_a_corrupt_page_in_the_ledger_raises_an_error_on_read(ledger: Ledger) -> None:
     ledger.record([("a/file", file())])
     [(page,)] = ledger.select(
         "SELECT rootpage FROM sqlite_schema WHERE name LIKE '%index_folders%'"
@@ -113,12 +113,12 @@ def test_a_ledger_that_is_damaged_further_in_says_so_too(ledger: Ledger) -> None
         again.synced_state("a/file")
 
 
-def test_a_ledger_that_the_disk_refuses_is_not_called_damaged(tmp_path: Path) -> None:
+def test_a_ledger_that_cannot_be_opened_is_not_reported_as_corrupt(tmp_path: Path) -> None:
     with pytest.raises(UnavailableError, match="cannot be opened"):
         Ledger(tmp_path / "missing/ledger.sqlite3")
 
 
-def test_a_ledger_of_a_later_version_is_left_alone(ledger: Ledger) -> None:
+def test_a_ledger_of_a_newer_version_is_refused(ledger: Ledger) -> None:
     ledger.close()
     with sqlite3.connect(ledger.path) as db:
         db.execute("PRAGMA user_version=99")
@@ -127,7 +127,7 @@ def test_a_ledger_of_a_later_version_is_left_alone(ledger: Ledger) -> None:
         Ledger(ledger.path)
 
 
-def test_two_processes_never_keep_one_pair(tmp_path: Path) -> None:
+def test_two_processes_cannot_hold_the_same_pair_lock(tmp_path: Path) -> None:
     lock = PairLock(tmp_path / "lock")
     with pytest.raises(BusyError):
         PairLock(tmp_path / "lock")
@@ -143,7 +143,7 @@ def test_two_processes_never_keep_one_pair(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("lock", [FolderLock, lambda folder: PairLock(folder / "ledger.lock")])
-def test_a_disk_without_locks_is_not_another_process(
+def test_missing_lock_support_is_not_reported_as_another_process(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lock: Callable[[Path], object]
 ) -> None:
     def none(*_: object) -> None:
