@@ -23,7 +23,7 @@ sys.stdin.read()
 """
 
 
-def test_a_folder_is_kept_equal_to_one_place_by_one_process_whatever_its_name(
+def test_one_process_locks_a_folder_per_remote_path_even_through_a_symlink(
     tmp_path: Path,
 ) -> None:
     folder, link = tmp_path / "folder", tmp_path / "link"
@@ -38,7 +38,7 @@ def test_a_folder_is_kept_equal_to_one_place_by_one_process_whatever_its_name(
     other.release()
 
 
-def test_another_user_is_named(tmp_path: Path) -> None:
+def test_the_lock_error_names_the_other_user(tmp_path: Path) -> None:
     if os.geteuid() != 0:
         pytest.skip("becoming somebody else needs root")
     folder = os.open(tmp_path, os.O_RDONLY)
@@ -56,7 +56,7 @@ def test_another_user_is_named(tmp_path: Path) -> None:
     os.close(folder)
 
 
-def test_where_the_system_has_no_such_locks_the_folder_is_kept_all_the_same(
+def test_locking_succeeds_on_systems_without_ofd_locks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr(fcntl, "F_OFD_SETLK")
