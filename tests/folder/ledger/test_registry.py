@@ -10,7 +10,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRec
 from tests.support.small_disk import fill, tmpfs
 
 
-def test_on_a_full_disk_the_note_tells_how_the_folder_stands_now(tmp_path: Path) -> None:
+def test_the_status_record_is_updated_even_on_a_full_disk(tmp_path: Path) -> None:
     note = StatusRecord(local="/f", url="http://a:1", path="/")
     problems = [StoredProblem(f"file {number}", "disk", "No space left") for number in range(1000)]
     full = replace(note, state=FolderState.PROBLEMS, problem_count=1000, problems=problems)
@@ -32,7 +32,7 @@ def test_on_a_full_disk_the_note_tells_how_the_folder_stands_now(tmp_path: Path)
         assert record.read() == full
 
 
-def test_a_client_that_starts_while_somebody_asks_for_it_is_shown_as_running(
+def test_a_client_that_starts_during_a_status_query_is_shown_as_running(
     tmp_path: Path,
 ) -> None:
     record = FolderRecord(tmp_path)
