@@ -20,13 +20,13 @@ from aeorsync.folder.model.options import DeleteLimit
         ("0", 0, 1000, True),
     ],
 )
-def test_a_limit_says_how_much_may_go(text: str, deleted: int, known: int, allowed: bool) -> None:  # noqa: FBT001
+def test_a_delete_limit_allows_a_count_or_percentage_of_deletions(text: str, deleted: int, known: int, allowed: bool) -> None:  # noqa: FBT001
     limit = DeleteLimit.parse(text)
     assert limit.allows(deleted, known) is allowed
     assert str(limit) == text
 
 
 @pytest.mark.parametrize("text", ["", "x", "-1", "101%", "50 %", "1e3", "\u0663"])
-def test_anything_else_is_no_limit(text: str) -> None:
+def test_an_invalid_delete_limit_is_rejected(text: str) -> None:
     with pytest.raises(BadRequestError):
         DeleteLimit.parse(text)
