@@ -44,7 +44,7 @@ def forget_commits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SyncCalls, "committed", unknown)
 
 
-def test_another_folder_after_a_first_pass_that_broke_off_is_not_taken_for_it(a: Person) -> None:
+def test_a_replaced_folder_is_detected_after_an_interrupted_first_pass(a: Person) -> None:
     a.make("x")
     interrupt(a, FolderSync, "_store_problems")
     a.path.rename(a.path.with_name("elsewhere"))
@@ -110,7 +110,7 @@ def test_an_unrecorded_download_does_not_conflict_with_later_versions(
     assert (b.path / "link").readlink() == Path("second")
 
 
-def test_a_name_that_waits_since_the_disk_takes_it_for_another_is_not_what_lies_there(
+def test_a_download_blocked_by_a_case_collision_is_not_matched_to_the_other_file(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("Note", "note"):
@@ -125,7 +125,7 @@ def test_a_name_that_waits_since_the_disk_takes_it_for_another_is_not_what_lies_
     assert a.names == ["Note", "note"]
 
 
-def test_a_link_here_that_is_not_utf_8_stays_where_the_server_has_one(
+def test_a_non_utf_8_symlink_that_clashes_with_a_remote_one_is_reported(
     a: Person, b: Person
 ) -> None:
     (a.path / "link").symlink_to("plain")
@@ -134,7 +134,7 @@ def test_a_link_here_that_is_not_utf_8_stays_where_the_server_has_one(
     assert [one.path for one in b.sync().problems] == ["link"]
 
 
-def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
+def test_a_kill_during_a_deletion_does_not_delete_recreated_files(
     a: Person, b: Person
 ) -> None:
     share(a, b, "d/x", "d/y")
@@ -158,7 +158,7 @@ def test_a_kill_in_the_middle_of_a_deletion_does_not_delete_what_was_made_again(
 
 # Interrupted uploads
 @pytest.mark.parametrize("restarted", [False, True])
-def test_what_was_changed_back_after_a_kill_stays_changed_back(
+def test_changes_reverted_after_a_kill_stay_reverted(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, restarted: bool
 ) -> None:
     share(a, b, "d/x", "d/y")
@@ -196,7 +196,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
 
 
 @pytest.mark.parametrize("then", ["a folder", "the same", "an edit", "nothing"])
-def test_a_deletion_that_was_never_sent_leaves_nothing_behind(
+def test_an_unsent_deletion_does_not_affect_later_changes(
     a: Person, b: Person, then: str
 ) -> None:
     share(a, b, "x")
@@ -223,7 +223,7 @@ def test_a_deletion_that_was_never_sent_leaves_nothing_behind(
 
 
 @pytest.mark.parametrize("act", ["edited", "deleted"])
-def test_a_dry_run_knows_what_was_sent_and_never_answered(
+def test_a_dry_run_accounts_for_a_commit_without_response(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, act: str
 ) -> None:
     a.make("seen")
@@ -239,7 +239,7 @@ def test_a_dry_run_knows_what_was_sent_and_never_answered(
     assert are_equal(a, b)
 
 
-def test_of_a_link_and_a_file_that_were_sent_for_one_path_the_folder_has_the_link() -> None:
+def test_a_commit_of_a_symlink_and_a_file_at_one_path_records_the_symlink() -> None:
     sent = SentChange("f", (Kind.SYMLINK, 4, 0, 0, 0, False), content=b"ours")
     reply = CommitReply(
         committed=2,
@@ -319,7 +319,7 @@ MEANWHILE: dict[str, Callable[[Person], None]] = {
 
 
 @pytest.mark.parametrize("what", MEANWHILE)
-def test_what_others_made_of_an_unanswered_commit_counts_at_another_node(
+def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     a: Person, b: Person, nodes: Nodes, what: str
 ) -> None:
     a.node = b.node = nodes[0]
@@ -337,7 +337,7 @@ def test_what_others_made_of_an_unanswered_commit_counts_at_another_node(
 
 
 @pytest.mark.parametrize("what", ["deleted", "renamed"])
-def test_a_folder_that_goes_where_a_file_in_it_was_not_heard_of_goes_everywhere_in_the_end(
+def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everywhere(
     a: Person, b: Person, nodes: Nodes, what: str
 ) -> None:
     a.node = b.node = nodes[0]
