@@ -13,7 +13,7 @@ LOOK = Fingerprint(Kind.FILE, 3, 1, 1, 1)
 AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
 
 
-def test_a_version_that_was_deleted_here_as_a_copy_does_not_come_back_as_the_file() -> None:
+def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() -> None:
     planner = Planner(Policy())
     copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
     planner.add_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
@@ -41,7 +41,7 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
     assert [take.path for take in plan.downloads] == ["plan"]
 
 
-def test_an_equal_file_that_came_meanwhile_is_not_among_what_was_deleted() -> None:
+def test_a_deletion_does_not_cover_an_identical_concurrent_version() -> None:
     planner = Planner(Policy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=True)
     wider = RemoteState(
