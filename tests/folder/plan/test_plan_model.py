@@ -170,7 +170,7 @@ class World:
 
 
 @pytest.mark.parametrize("clients", [1, 2, 3])
-def test_plans_come_to_an_end_where_all_are_equal_and_nothing_is_lost(clients: int) -> None:
+def test_random_plans_terminate_converge_and_lose_nothing(clients: int) -> None:
     for seed in (*range(80), *random.sample(range(1 << 40), 20)):
         print("seed", seed)  # noqa: T201  # the last seed printed is the one that failed
         world = World(seed, clients)
