@@ -15,7 +15,7 @@ def tree(world: World) -> None:
     world.make("a/b/x.log", "a/b/keep.log", "a/x.txt", "build/out", "top.log")
 
 
-def test_patterns_hold_for_a_folder_and_below_and_deeper_ones_win(world: World) -> None:
+def test_patterns_apply_recursively_and_deeper_ignore_files_win(world: World) -> None:
     (world.path / FILE_NAME).write_text("*.log\n/build/\n")
     (world.path / "a/b" / FILE_NAME).write_text("!keep.log\n")
     assert set(world.scan()) == {
@@ -28,20 +28,20 @@ def test_patterns_hold_for_a_folder_and_below_and_deeper_ones_win(world: World) 
     }
 
 
-def test_the_command_line_takes_out_what_files_take_in(world: World) -> None:
+def test_command_line_excludes_override_ignore_files(world: World) -> None:
     (world.path / FILE_NAME).write_text("!*.log\n")
     world.ignore(exclude=["*.log"])
     assert not [path for path in world.scan() if path.endswith(".log")]
 
 
-def test_only_what_is_included_takes_part_with_all_that_is_in_it(world: World) -> None:
+def test_include_patterns_limit_the_scan_to_matches_and_their_contents(world: World) -> None:
     world.ignore(include=["a/b", "*.txt"])
     assert set(world.scan()) == {"a/b", "a/b/keep.log", "a/b/x.log", "a/x.txt"}
     world.agree(world.scan())
     assert world.scan() == {}
 
 
-def test_what_is_ignored_later_is_neither_gone_nor_agreed_any_more(world: World) -> None:
+def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world: World) -> None:
     world.agree(world.scan())
     (world.path / FILE_NAME).write_text("a/\n")
     assert set(world.scan()) == {FILE_NAME}
@@ -53,7 +53,7 @@ def test_what_is_ignored_later_is_neither_gone_nor_agreed_any_more(world: World)
     assert found["a/b/x.log"].synced is None
 
 
-def test_paths_of_the_server_are_told_apart_like_local_ones(world: World) -> None:
+def test_remote_paths_are_filtered_like_local_ones(world: World) -> None:
     (world.path / FILE_NAME).write_text("*.log\n/build/\n")
     selection = Selection(world.root, Ignore.parse())
     assert selection.includes("new/file.txt", is_folder=False)
@@ -67,7 +67,7 @@ def test_paths_of_the_server_are_told_apart_like_local_ones(world: World) -> Non
 
 
 @pytest.mark.parametrize("line", ["[a", "[[:nonsense:]]", "[" * 500, "a\\", "!", "/"])
-def test_a_line_that_can_match_nothing_is_told_and_the_others_hold(
+def test_an_invalid_pattern_is_reported_and_the_other_patterns_apply(
     world: World, line: str
 ) -> None:
     (world.path / FILE_NAME).write_text(f"*.log\n{line}\n")
@@ -82,7 +82,7 @@ PATTERNS = "build/\r\n*.log\r\ncaf\u00e9.txt\r\n"
 @pytest.mark.parametrize(
     "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "utf-32-be"]
 )
-def test_patterns_hold_however_an_editor_saved_them(world: World, encoding: str) -> None:
+def test_ignore_files_work_in_utf_8_utf_16_and_utf_32(world: World, encoding: str) -> None:
     mark = "\ufeff" if encoding.endswith("-be") else ""
     (world.path / FILE_NAME).write_bytes((mark + PATTERNS).encode(encoding))
     (world.path / "caf\u00e9.txt").touch()
@@ -104,7 +104,7 @@ UNCLEAR = {
 
 
 @pytest.mark.parametrize("data", UNCLEAR.values(), ids=UNCLEAR)
-def test_a_folder_whose_patterns_are_not_certain_stays_as_it_is_until_they_are(
+def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
     world: World, data: bytes
 ) -> None:
     world.agree(world.scan())
@@ -120,14 +120,14 @@ def test_a_folder_whose_patterns_are_not_certain_stays_as_it_is_until_they_are(
     assert set(world.scan()) == {"a/b/passwords", "a/b/x.log"}
 
 
-def test_patterns_are_one_plain_file(world: World) -> None:
+def test_an_ignore_file_must_be_a_regular_file(world: World) -> None:
     (world.path / "a" / FILE_NAME).symlink_to(world.path / "top.log")
     (world.path / "build" / FILE_NAME).mkdir()
     assert set(world.scan()) == {"a", f"a/{FILE_NAME}", "build", "top.log"}
     assert {one.path for one in world.troubles} == {"a", "build"}
 
 
-def test_patterns_that_are_being_saved_are_waited_for(world: World) -> None:
+def test_the_scan_waits_for_an_ignore_file_that_is_being_written(world: World) -> None:
     with (world.path / FILE_NAME).open("w") as file:
         assert not world.scan()
         assert ProblemReason.CHANGING in {one.why for one in world.troubles}
@@ -136,7 +136,7 @@ def test_patterns_that_are_being_saved_are_waited_for(world: World) -> None:
     assert "top.log" not in world.scan()
 
 
-def test_one_name_costs_little_whatever_the_patterns_are() -> None:
+def test_matching_a_name_is_fast_with_the_maximum_number_of_patterns() -> None:
     found = parse([f"*{number}*a*b*c*" for number in range(MAX_PATTERNS)], print)
     began = time.process_time()
     for number in range(20):
