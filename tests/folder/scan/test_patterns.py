@@ -68,14 +68,14 @@ def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], f
 
 
 @pytest.mark.parametrize("lines", USUAL.values(), ids=USUAL)
-def test_what_people_write_means_what_git_means(tmp_path: Path, lines: list[str]) -> None:
+def test_common_patterns_match_as_in_git(tmp_path: Path, lines: list[str]) -> None:
     names = ("top.txt", "Top", "logs/keep.log", "logs/x.log", "logs/a/keep.log", "logs/a/b.txt")
     paths = dict.fromkeys(names, False) | {"logs": True, "logs/a": True}
     compare(tmp_path / "t", dict(sorted(paths.items())), {"": lines}, "utf-8")
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_generated_lists_mean_what_git_means(tmp_path: Path, seed: int) -> None:
+def test_generated_patterns_match_as_in_git(tmp_path: Path, seed: int) -> None:
     chance = random.Random(seed)
     paths = tree(chance)
     folders = [path for path, is_folder in paths.items() if is_folder]
