@@ -46,7 +46,7 @@ def test_an_edit_is_found_though_size_and_mtime_stay(world: World) -> None:
     )
 
 
-def test_what_is_gone_is_told_with_all_that_was_in_it(world: World) -> None:
+def test_a_deleted_directory_is_reported_with_all_its_contents(world: World) -> None:
     world.make("a/b/c")
     world.agree(world.scan())
     shutil.rmtree(world.path / "a")
@@ -55,7 +55,7 @@ def test_what_is_gone_is_told_with_all_that_was_in_it(world: World) -> None:
     assert all(one.fingerprint is None and one.synced is not None for one in found.values())
 
 
-def test_special_files_and_bad_names_are_left_out_and_the_rest_goes_on(world: World) -> None:
+def test_special_files_and_invalid_names_are_reported_and_skipped(world: World) -> None:
     os.mkfifo(world.path / "pipe")
     world.make("bad\nname", "good")
     (world.path / "\udcff").touch()
@@ -68,7 +68,7 @@ def test_special_files_and_bad_names_are_left_out_and_the_rest_goes_on(world: Wo
     }
 
 
-def test_what_is_too_young_to_be_sure_of_is_read_again(world: World) -> None:
+def test_a_file_with_a_racy_timestamp_is_read_again(world: World) -> None:
     world.make("file")
     made = (world.path / "file").stat().st_ctime_ns
     world.clock.now_ns = lambda: made
@@ -105,7 +105,7 @@ def test_an_edit_in_the_very_same_tick_is_found(
 
 
 @pytest.mark.parametrize("year", [1950, 2100, 2300])
-def test_times_from_another_century_are_nothing_special(world: World, year: int) -> None:
+def test_timestamps_far_in_the_past_or_future_are_handled(world: World, year: int) -> None:
     world.make("file")
     second = (year - 1970) * 31_557_600
     os.utime(world.path / "file", (second, second))
@@ -134,7 +134,7 @@ def test_a_folder_of_very_many_entries_is_compared_in_slices(
     assert is_still(world)
 
 
-def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(world: World) -> None:
+def test_an_unreadable_directory_is_reported_and_not_treated_as_deleted(world: World) -> None:
     world.make("a/b/file", "a/c")
     world.agree(world.scan())
     real = listing.read
@@ -152,7 +152,7 @@ def test_an_unreadable_folder_is_told_and_nothing_in_it_is_gone(world: World) ->
     assert is_still(world)
 
 
-def test_a_path_that_the_disk_refuses_is_told_and_the_other_paths_go_on(world: World) -> None:
+def test_an_inaccessible_path_is_reported_and_the_others_are_scanned(world: World) -> None:
     world.make("a/file", "b/other")
     world.agree(world.scan())
     real = listing.read_named
@@ -168,7 +168,7 @@ def test_a_path_that_the_disk_refuses_is_told_and_the_other_paths_go_on(world: W
     assert [(one.path, one.why) for one in world.troubles] == [("a", ProblemReason.UNREADABLE)]
 
 
-def test_a_conflict_copy_is_told_when_it_changes_or_goes_and_never_as_a_file(world: World) -> None:
+def test_a_conflict_copy_is_reported_as_a_copy_when_edited_or_deleted(world: World) -> None:
     world.make("file")
     world.agree(world.scan())
     shown = world.path / "file (conflict x)"
@@ -202,7 +202,7 @@ def test_a_folder_that_vanished_is_an_error_and_not_a_deletion(world: World) -> 
         world.scan()
 
 
-def test_very_deep_folders_are_scanned_and_looked_at_once_when_they_are_gone(
+def test_deep_trees_are_scanned_and_their_deletion_needs_linear_lookups(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     paths = ["/".join(["d"] * depth) for depth in range(1, 151)]
@@ -334,7 +334,7 @@ def new_world() -> Iterator[World]:
 @pytest.mark.parametrize("is_watched", [False, True], ids=["all", "some"])
 @settings(max_examples=20)
 @given(bursts=st.lists(st.lists(STEPS, max_size=8), max_size=5))
-def test_a_scan_tells_all_that_changed_and_then_nothing(
+def test_a_scan_reports_all_changes_and_the_next_scan_none(
     *, is_watched: bool, bursts: list[list[Step]]
 ) -> None:
     with new_world() as world:
@@ -346,7 +346,7 @@ def test_a_scan_tells_all_that_changed_and_then_nothing(
 
 @settings(max_examples=20)
 @given(bursts=st.lists(st.lists(STEPS, max_size=8), min_size=1, max_size=4), chance=st.randoms())
-def test_what_was_not_agreed_on_is_told_again(bursts: list[list[Step]], chance: Random) -> None:
+def test_changes_not_recorded_as_synced_are_reported_again(bursts: list[list[Step]], chance: Random) -> None:
     with new_world() as world:
         for burst in bursts:
             for step in burst:
