@@ -235,7 +235,9 @@ def test_mode_changes_and_new_empty_files_are_handled_in_a_private_folder(
         assert (mode(a), mode(b)) == (bits, bits)
 
 
-def test_a_private_folder_widens_no_mode_without_a_chmod(node: NodeProcess, tmp_path: Path) -> None:
+def test_a_private_folder_widens_no_mode_without_a_chmod(
+    node: NodeProcess, tmp_path: Path
+) -> None:
     diary = Diary(node, f"/{tmp_path.name}", tmp_path)
     a, b = diary.home(), diary.home()
     a.write("f", "text")

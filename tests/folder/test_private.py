@@ -90,7 +90,9 @@ def test_a_path_too_long_once_encrypted_is_reported_as_a_name_problem(diary):
     [("plan", "copy goes"), (LONG, "file goes"), (LONG, "copy replaces it")],
     ids=lambda text: text[:16],
 )
-def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forgery(diary, name, choice):
+def test_resolving_a_conflict_for_the_device_with_the_earlier_clock_is_no_forgery(
+    diary, name, choice
+):
     a, b, away = diary.home(clock=Skewed(YEAR_MS)), diary.home(), diary.home()
     a.write(name, "first")
     sync(a, b, away)

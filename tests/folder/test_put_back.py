@@ -196,7 +196,9 @@ def test_a_listing_restarts_if_the_server_is_restored_during_it(
 
 
 # Cases that are not a rollback of the server
-def test_a_deletion_by_a_client_that_saw_the_version_is_applied_locally(a: Person, b: Person) -> None:
+def test_a_deletion_by_a_client_that_saw_the_version_is_applied_locally(
+    a: Person, b: Person
+) -> None:
     a.make("x")
     killed_after_commit(a)
     b.sync()

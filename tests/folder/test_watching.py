@@ -286,7 +286,9 @@ async def test_a_held_deletion_of_a_file_also_holds_that_of_its_conflict_copy(
     assert a.names == b.names == []
 
 
-async def test_a_release_applies_only_to_the_deletions_that_were_held(a: Person, b: Person) -> None:
+async def test_a_release_applies_only_to_the_deletions_that_were_held(
+    a: Person, b: Person
+) -> None:
     a.options = Options(max_delete=DeleteLimit.parse("0"))
     a.make(*(f"{folder}/{number}" for folder in ("build", "photos") for number in range(5)))
     await a.synced()

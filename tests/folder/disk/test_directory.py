@@ -103,7 +103,9 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     assert (secret.stat().st_mode & 0o7777, secret.stat().st_mtime_ns) == (0o640, 7)
 
 
-def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(root: SafeRoot, folder: Directory) -> None:
+def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
+    root: SafeRoot, folder: Directory
+) -> None:
     plan, owners = root.path / "plan", attrgetter("st_uid", "st_gid", "st_mode")
     plan.write_text("old")
     if os.geteuid() == 0:

@@ -51,7 +51,9 @@ def test_a_folder_from_a_ledger_without_ids_gets_an_id(ledger: Ledger, folder: P
 
 
 @pytest.mark.usefixtures("stick")
-def test_a_usb_stick_is_recognized_by_its_id_although_its_inodes_change(ledger: Ledger, folder: Path) -> None:
+def test_a_usb_stick_is_recognized_by_its_id_although_its_inodes_change(
+    ledger: Ledger, folder: Path
+) -> None:
     first = sync(ledger, folder)
     replug(ledger)
     assert sync(ledger, folder) == first
@@ -102,7 +104,9 @@ def test_two_clients_that_open_a_new_folder_give_it_one_id(folder: Path) -> None
         first.check()
 
 
-def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(ledger: Ledger, folder: Path) -> None:
+def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
+    ledger: Ledger, folder: Path
+) -> None:
     first = sync(ledger, folder)
     folder.rename(folder.with_name("original"))
     shutil.copytree(folder.with_name("original"), folder)

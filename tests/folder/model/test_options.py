@@ -20,7 +20,9 @@ from aeorsync.folder.model.options import DeleteLimit
         ("0", 0, 1000, True),
     ],
 )
-def test_a_delete_limit_allows_a_count_or_percentage_of_deletions(text: str, deleted: int, known: int, allowed: bool) -> None:  # noqa: FBT001
+def test_a_delete_limit_allows_a_count_or_percentage_of_deletions(
+    text: str, deleted: int, known: int, allowed: bool
+) -> None:  # noqa: FBT001
     limit = DeleteLimit.parse(text)
     assert limit.allows(deleted, known) is allowed
     assert str(limit) == text

@@ -134,9 +134,7 @@ def test_a_non_utf_8_symlink_that_clashes_with_a_remote_one_is_reported(
     assert [one.path for one in b.sync().problems] == ["link"]
 
 
-def test_a_kill_during_a_deletion_does_not_delete_recreated_files(
-    a: Person, b: Person
-) -> None:
+def test_a_kill_during_a_deletion_does_not_delete_recreated_files(a: Person, b: Person) -> None:
     share(a, b, "d/x", "d/y")
     shutil.copytree(a.path / "d", a.path.parent / "d")
     a.delete("d")
@@ -196,9 +194,7 @@ def test_a_commit_without_response_is_recovered_before_later_changes(
 
 
 @pytest.mark.parametrize("then", ["a folder", "the same", "an edit", "nothing"])
-def test_an_unsent_deletion_does_not_affect_later_changes(
-    a: Person, b: Person, then: str
-) -> None:
+def test_an_unsent_deletion_does_not_affect_later_changes(a: Person, b: Person, then: str) -> None:
     share(a, b, "x")
     look = (a.path / "x").stat()
     a.delete("x")

@@ -346,7 +346,9 @@ def test_a_scan_reports_all_changes_and_the_next_scan_none(
 
 @settings(max_examples=20)
 @given(bursts=st.lists(st.lists(STEPS, max_size=8), min_size=1, max_size=4), chance=st.randoms())
-def test_changes_not_recorded_as_synced_are_reported_again(bursts: list[list[Step]], chance: Random) -> None:
+def test_changes_not_recorded_as_synced_are_reported_again(
+    bursts: list[list[Step]], chance: Random
+) -> None:
     with new_world() as world:
         for burst in bursts:
             for step in burst:

@@ -10,7 +10,7 @@ from aeorsync.folder.watch.triggers import MAX_CHANGING_RETRY_S, MAX_ECHO_S, SLI
 SOME = frozenset({"x"})
 
 
-def test_what_changed_here_is_looked_at_once() -> None:
+def test_a_local_change_is_scanned_once() -> None:
     reasons = PassTriggers()
     assert (reasons.next(0), reasons.next_at()) == (None, None)
     reasons.add_local(["x"])
@@ -27,7 +27,7 @@ def test_the_latest_changes_go_first() -> None:
     assert reasons.next(0) == ScanScope("local", frozenset({"1"}), remote=False)
 
 
-def test_the_report_of_our_own_commit_is_no_reason() -> None:
+def test_a_notification_of_our_own_commit_triggers_no_pass() -> None:
     reasons = PassTriggers()
     reasons.add_local(["x"])
     reasons.next(0)
@@ -39,7 +39,7 @@ def test_the_report_of_our_own_commit_is_no_reason() -> None:
 
 
 @pytest.mark.parametrize("is_late", [False, True])
-def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool) -> None:
+def test_commits_by_others_before_or_after_ours_trigger_a_pass(*, is_late: bool) -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     told = ["ours", "theirs"] if is_late else ["theirs"]
@@ -52,7 +52,7 @@ def test_what_others_committed_before_or_after_ours_is_a_reason(*, is_late: bool
     assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
-def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() -> None:
+def test_a_notification_without_a_root_hash_always_triggers_a_pass() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(root_hash="ours"), {}, 0, is_much=False)
     reasons.add_remote(["x"])
@@ -60,7 +60,7 @@ def test_a_server_that_does_not_say_what_its_changes_led_to_is_always_asked() ->
     assert reasons.next(0) == ScanScope("remote", frozenset())
 
 
-def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
+def test_remote_changes_wait_for_local_edits_only_after_a_large_upload() -> None:
     reasons = PassTriggers()
     reasons.add_remote()
     reasons.add_local(["x"])
@@ -78,7 +78,7 @@ def test_news_wait_for_an_edit_only_after_much_was_sent() -> None:
     assert reasons.next(0) == ScanScope("interval", None)
 
 
-def test_news_do_not_wait_for_edits_for_ever() -> None:
+def test_remote_changes_wait_for_local_edits_only_up_to_a_maximum() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(has_remote_changes=True), {}, 0, is_much=True)
     now = 0.0
@@ -90,7 +90,7 @@ def test_news_do_not_wait_for_edits_for_ever() -> None:
     assert reasons.next(now) == ScanScope("local", SOME)
 
 
-def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else() -> None:
+def test_deferred_paths_are_resumed_after_urgent_ones() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(deferred=["x"]), {}, 0, is_much=False)
     reasons.add_local(["urgent"])
@@ -100,7 +100,7 @@ def test_what_was_left_for_something_urgent_goes_on_once_there_is_nothing_else()
     assert reasons.next(0, has_arrived=True) == ScanScope("local", frozenset(), remote=False)
 
 
-def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -> None:
+def test_changed_paths_are_still_scanned_by_name_after_a_full_pass() -> None:
     """A file is only read on disks with unreliable timestamps if the pass names its path."""
     reasons = PassTriggers()
     reasons.add_local(SOME)
@@ -109,7 +109,7 @@ def test_what_changed_here_is_named_to_a_pass_also_after_one_over_everything() -
     assert reasons.next(0) == ScanScope("local", SOME, remote=False)
 
 
-def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it_got() -> None:
+def test_a_failed_pass_is_retried_with_the_same_paths_and_a_remote_query() -> None:
     reasons = PassTriggers()
     reasons.pass_failed(ScanScope("local", SOME, remote=False))
     assert reasons.next(0) == ScanScope("retry", SOME, remote=True, all_pending=True)
@@ -118,7 +118,7 @@ def test_after_a_failure_the_same_is_tried_again_and_the_server_is_asked_what_it
     assert reasons.next(0) is None
 
 
-def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
+def test_a_file_that_stays_open_is_retried_at_the_maximum_interval() -> None:
     reasons = PassTriggers()
     reasons.pass_ended(RemainingWork(retry_paths={"x"}), {"x": 5000}, 100, is_much=False)
     assert reasons.next_at() == 100 + MAX_CHANGING_RETRY_S
@@ -126,7 +126,7 @@ def test_what_is_open_for_days_is_looked_at_again_every_half_minute() -> None:
     assert reasons.next(100 + MAX_CHANGING_RETRY_S) == ScanScope("local", SOME, remote=False)
 
 
-def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -> None:
+def test_disk_errors_are_retried_with_exponential_backoff() -> None:
     reasons, now, pauses = PassTriggers(), 0.0, list[float]()
     problems = [Problem("x", ProblemReason.DISK, ""), Problem("y", ProblemReason.NAME, "")]
     look = ScanScope("local", SOME)
@@ -145,7 +145,7 @@ def test_what_the_disk_refused_is_tried_again_after_longer_and_longer_pauses() -
     assert reasons.next_at() is None
 
 
-def test_a_server_that_lags_is_asked_again_about_everything() -> None:
+def test_a_lagging_server_causes_a_full_retry_pass() -> None:
     reasons = PassTriggers()
     reasons.schedule_retries(ScanScope(), [Problem("x", ProblemReason.UNHEARD, "")], 0)
     at = reasons.next_at()
