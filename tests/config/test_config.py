@@ -1,4 +1,4 @@
-"""What a node is told by flags, variables and a file, and what it refuses."""
+"""Tests for node settings from flags, environment variables and the config file."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -206,7 +206,7 @@ def test_no_value_raises_anything_but_a_startup_error_that_says_where(
 ) -> None:
     setting = next(s for s in SETTINGS if s.name == name)
     message = complaint(host="127.0.0.1", **{name: text})
-    # What needs a second setting, and what is the file of others, may be refused for those.
+    # Settings that depend on another setting or name a file may fail for other reasons.
     if message is not None and name not in {"config", "join", "tls_cert", "tls_key"}:
         assert message.startswith(setting.flag)
 
@@ -250,7 +250,7 @@ NOT_MEANT = {
     ),
     "trusted_proxies": ("network", ["localhost", "10.0.0.1/8", "1.2.3.4:80", "*"]),
 }
-"""What the refusal says, and texts that a setting cannot mean."""
+"""For each setting, the expected error text and some invalid values."""
 
 
 @pytest.mark.parametrize("name", NOT_MEANT)
@@ -399,7 +399,7 @@ def test_every_setting_but_the_file_itself_is_a_field() -> None:
     # These make one field, `shared`.
     place = {"store", "postgres", "s3", "s3_credentials", "own_url"}
     names = {setting.name for setting in SETTINGS} - {"config"} - place | {"shared"}
-    # To merge is said once, by a flag, and never stands in a file.
+    # `merge` is a one-time flag and never appears in a config file.
     assert names == set(Settings.__struct_fields__) - {"identity_file", "merge"}
 
 

@@ -133,7 +133,7 @@ def test_the_file_is_the_one_given_else_that_of_the_person(tmp_path: Path) -> No
 
 
 def listed(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
-    """A folder that was added to a file."""
+    """Add a folder to the config file and return it."""
     folder = SyncFolder(Path(local), parse_remote(RawValue(url, "x")), **changes)
     return add(file, folder)
 

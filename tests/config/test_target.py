@@ -1,4 +1,4 @@
-"""Which node a command talks to."""
+"""Tests for how a command selects its node and key."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Servers on the loopback that are a few lines long, and the way to them."""
+"""Minimal loopback servers and client connections to them."""
 
 import asyncio
 import re
@@ -14,11 +14,11 @@ OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}"
 
 
 class Server:
-    """Gives these answers in turn, and the last one from then on.
+    """Sends the given responses in order, then repeats the last one.
 
     Attributes:
-        seen: The heads of the requests, for each connection.
-        bodies: Those of all requests.
+        seen: The request heads, grouped by connection.
+        bodies: The bodies of all requests.
     """
 
     def __init__(self, *answers: bytes) -> None:
@@ -40,7 +40,7 @@ class Server:
 
 @asynccontextmanager
 async def listening(serve: Serve, tls: ssl.SSLContext | None = None) -> AsyncIterator[int]:
-    """The port of a server."""
+    """Run a server and yield its port."""
     tasks: set[asyncio.Task[None]] = set()
 
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -67,7 +67,7 @@ async def listening(serve: Serve, tls: ssl.SSLContext | None = None) -> AsyncIte
 async def serving(
     serve: Serve, tls: ssl.SSLContext | None = None, **options: Any
 ) -> AsyncIterator[Connection]:
-    """A connection with these options to a server."""
+    """Run a server and yield a connection to it with the given options."""
     async with listening(serve, tls) as port:
         way = Connection(f"{'https' if tls else 'http'}://127.0.0.1:{port}", **options)
         try:

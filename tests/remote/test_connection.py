@@ -1,4 +1,4 @@
-"""One peer's HTTP: errors come out as ours, nothing waits for ever, tokens are reused."""
+"""Tests for error mapping, timeouts and token reuse on a connection to a peer."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -29,7 +29,7 @@ from tests.support.ports import NOBODY
 def call(
     *replies: httpx.Response | Exception, deadline_s: float = messages.CALL_TIMEOUT_S
 ) -> bytes:
-    """Ask a peer that gives these replies in turn; all of them must be needed."""
+    """Call a peer that returns these replies in order, and check that all were used."""
     peer = Mock(side_effect=replies)
     try:
         way = Connection("http://peer", None, httpx.MockTransport(peer))

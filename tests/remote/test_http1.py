@@ -1,4 +1,4 @@
-"""Requests and answers on one connection, also bodies longer than what is passed on at a time."""
+"""Tests for the HTTP/1 client connection, including large streamed bodies."""
 
 import asyncio
 import socket
@@ -60,7 +60,7 @@ async def test_an_answer_that_is_not_whole_is_an_error(answer: bytes) -> None:
 
 
 class Flood:
-    """A server that sends a head, and then the same without end."""
+    """A server that sends a head and then repeats one piece forever."""
 
     def __init__(self, head: bytes, piece: bytes) -> None:
         self.head, self.piece, self.sent = head, piece, 0
@@ -93,7 +93,7 @@ async def test_a_slow_reader_gets_backpressure_and_large_pieces(
         sizes, before = [len(await anext(answer.pieces))], None
         while before != flood.sent:
             before = flood.sent
-            assert before < 32 * MIB  # what the system keeps for both ends, and what waits here
+            assert before < 32 * MIB  # both socket buffers plus the client's buffer
             await asyncio.sleep(0.2)
         while sum(sizes) < before + 8 * MIB:
             sizes.append(len(await anext(answer.pieces)))
@@ -188,7 +188,7 @@ def test_a_connection_ends_once():
         made = http1.Http1Connection(("http", "a", 1), memoryview(bytearray(MIB)), near)
         transport, _ = await loop.create_connection(lambda: made, sock=near)
         transport.write(bytes(8 * MIB))
-        transport.close()  # it goes on until all is sent
+        transport.close()  # closing continues until all data is sent
         await asyncio.to_thread(read_all)
         made.abort()
         await asyncio.sleep(0)
@@ -261,7 +261,7 @@ async def test_what_follows_a_long_body_is_never_taken_for_the_next_answer() -> 
     async with serving(sending(HEAD + BODY + OK)) as way:
         assert b"".join(await read(way)) == BODY
         await asyncio.sleep(0.05)
-        # Over a new connection, whose first answer is the long one again.
+        # This uses a new connection, whose first response is the long body again.
         assert b"".join(await read(way)) == BODY
 
 

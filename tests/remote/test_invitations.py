@@ -1,4 +1,4 @@
-"""A code is traded at a node for a key, whatever becomes of the answers."""
+"""Tests for redeeming an invitation code, including lost responses and failures."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""Connections that lead nowhere any more, and servers that only think for long."""
+"""Tests for distinguishing dead connections from slow servers."""
 
 import asyncio
 import socket
@@ -26,10 +26,10 @@ SIZE = 5120 * KIB
 
 
 class Signing:
-    """A server that says that it will answer, and does.
+    """A server that sends 100 Continue and then responds.
 
     Attributes:
-        asked: The methods of all requests, but for what is only asked to see who is there.
+        asked: The methods of all requests except liveness probes.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Signing:
 
 
 class Clock(SystemClock):
-    """The clock of a machine that sleeps for as long as it is told."""
+    """A clock that can simulate a system suspend."""
 
     slept_ms = 0
 
@@ -118,10 +118,10 @@ async def test_a_server_that_takes_connections_and_never_answers_is_told_soon() 
 
 async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
     async def sip(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        # Or the system takes all of it at once.
+        # Otherwise the kernel would buffer the whole body.
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16 * KIB)
         if (await reader.readuntil(b"\r\n\r\n")).startswith(b"OPTIONS"):
-            await reader.read()  # nobody has time for that
+            await reader.read()  # never respond to probes
         for _ in range(SIZE // (32 * KIB)):
             await reader.readexactly(32 * KIB)
             await asyncio.sleep(0.01)

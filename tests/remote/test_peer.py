@@ -1,4 +1,4 @@
-"""The typed calls: what a peer may answer, and what is no answer."""
+"""Tests for the typed peer client and its validation of responses."""
 
 import asyncio
 import gzip
@@ -33,7 +33,7 @@ EMPTY_HEADER, EMPTY_END = encode(Kind.HEADER, pack({})), encode(Kind.END, pack({
 
 
 class Peer:
-    """A peer that always gives the same answer."""
+    """A peer that always returns the same response."""
 
     def __init__(self, *pieces: bytes, status: int = 200, encoding: str | None = None) -> None:
         def answer(request: httpx.Request) -> httpx.Response:
@@ -51,7 +51,7 @@ class Peer:
         return msgspec.json.decode(self.last.content)
 
     def page(self) -> DiffPage:
-        """Ask it for a page."""
+        """Request a diff page."""
         return run(self.remote.diff(None, None, None))
 
 
@@ -218,7 +218,7 @@ def test_a_small_call_says_who_asks_and_returns_the_answer_or_the_refusal(
 
 
 def zipping(*pieces: bytes) -> Peer:
-    """A peer that is asked for gzip, and says that its answer is."""
+    """Return a peer that is asked for gzip and declares its response as gzip."""
     peer = Peer(*pieces, encoding="gzip")
     peer.remote.encoding = Encoding.GZIP
     return peer

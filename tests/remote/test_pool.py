@@ -1,4 +1,4 @@
-"""Connections to one server: how many there are, and which one is used."""
+"""Tests for connection pool limits, reuse and address selection."""
 
 import asyncio
 from unittest.mock import AsyncMock, Mock

@@ -1,4 +1,4 @@
-"""Which proxy is used for whom, and that whoever uses one is told so."""
+"""Tests for proxy selection and for naming the proxy in errors."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""SRV records are read from a real name server, in their order, and every failure has a reason."""
+"""Tests for SRV lookups against a real name server: ordering and error messages."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Whose certificates are believed, and what is said about one that is not."""
+"""Tests for certificate verification and for TLS error messages."""
 
 import socket
 import ssl
@@ -21,7 +21,7 @@ OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"
 
 
 def strict(cafile: Path | None = None) -> ssl.SSLContext:
-    """As Python is by itself since 3.13."""
+    """Return a strict client context, the default since Python 3.13."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     made.load_verify_locations(cafile)
     made.verify_flags |= ssl.VERIFY_X509_STRICT
@@ -29,14 +29,14 @@ def strict(cafile: Path | None = None) -> ssl.SSLContext:
 
 
 def showing(cert: str | Path, key: str | None = None) -> ssl.SSLContext:
-    """That of a server."""
+    """Return a server context with the given certificate."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.load_cert_chain(cert, key)
     return made
 
 
 def member(folder: Path, authority: CertificateAuthority, name: str = "nas") -> ssl.SSLContext:
-    """That of a node of a cluster."""
+    """Return the server context of a cluster node."""
     file = folder / "node.pem"
     file.write_bytes(authority.issue(b"s" * KEY_SIZE, 7, [name], datetime.now(UTC)).pem)
     return showing(file)
@@ -58,7 +58,7 @@ def test_strict_programs_believe_the_authority_of_a_cluster(tmp_path: Path, name
     shake_hands(node, strict(file), name)
     with pytest.raises(ssl.SSLCertVerificationError, match=r"mismatch|not valid for"):
         shake_hands(node, strict(file), "b.example")
-    # Who trusts a cluster trusts each of its members, by whatever name they are reached.
+    # Trusting the cluster CA trusts every member under any host name.
     shake_hands(node, load_trust(file), "b.example")
 
 

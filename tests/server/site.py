@@ -1,4 +1,4 @@
-"""An application behind a socket, and what comes back from there."""
+"""A test server for an ASGI application, and helpers for raw HTTP exchanges."""
 
 import asyncio
 import contextlib
@@ -21,11 +21,11 @@ from tests.support.loops import until
 GET = b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n"
 LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 IN_ASYNCIO = pytest.mark.parametrize("loop", [None], indirect=True, ids=["asyncio"])
-"""For tests in Python's own event loop."""
+"""Runs a test in the standard asyncio event loop."""
 
 
 class Site:
-    """An application that remembers who called it, or ``app`` in its place, behind a socket."""
+    """A server that runs ``app`` or, by default, an application that records requests."""
 
     def __init__(self, app: ASGIApp | None, **settings: Any) -> None:
         self.app = app
@@ -63,11 +63,11 @@ class Site:
         return reader, writer
 
     async def say(self, *pieces: bytes, after: int = 0) -> bytes:
-        """All that comes back until the connection is closed.
+        """Send raw bytes and return everything received until the connection closes.
 
         Args:
-            pieces: What is sent, with a short pause after each.
-            after: So many answers are waited for before the last piece is sent.
+            pieces: The data to send, with a short pause after each piece.
+            after: The number of responses to wait for before sending the last piece.
         """
         pieces, last = (pieces[:-1], pieces[-1]) if after else (pieces, b"")
         reader, writer = await self.connect()
@@ -77,7 +77,7 @@ class Site:
                 await writer.drain()
                 await asyncio.sleep(0.02)
         answer = b""
-        # Of somebody who sends on and on the server reads no more, at some time.
+        # The server eventually stops reading from a client that keeps sending.
         with contextlib.suppress(ConnectionResetError):
             while piece := await asyncio.wait_for(reader.read(65536), 30):
                 answer += piece
@@ -88,17 +88,17 @@ class Site:
         return answer
 
     async def hear(self, *pieces: bytes, after: int = 0) -> list[int]:
-        """The statuses of what `say` gets."""
+        """Call `say` and return the status codes of the responses."""
         return statuses(await self.say(*pieces, after=after))
 
     async def free(self) -> None:
-        """Wait until no connection is open and no request under way."""
+        """Wait until no connection is open and no request is in progress."""
         await until(lambda: not (self.state.connections or self.state.tasks))
 
 
 @contextlib.asynccontextmanager
 async def serving(app: ASGIApp | None = None, **settings: Any) -> AsyncIterator[Site]:
-    """``settings`` are uvicorn's."""
+    """Run a test server. ``settings`` are passed to uvicorn."""
     site = Site(app, **settings)
     with (
         patch.object(http1, "LINGER_SECONDS", 0.05),
@@ -117,7 +117,7 @@ def statuses(answer: bytes) -> list[int]:
 
 
 def refusal(answer: bytes) -> tuple[list[int], str]:
-    """The statuses of an answer, and the code in its JSON."""
+    """Return the status codes of an error response and the code in its JSON body."""
     told = json.loads(answer.partition(b"\r\n\r\n")[2])
     assert set(told) == {"error", "code"}
     return statuses(answer), told["code"]

@@ -1,4 +1,4 @@
-"""Where the processes of one node reach each other."""
+"""Tests for the URL at which the processes of one node reach each other."""
 
 import pytest
 
@@ -28,7 +28,7 @@ def test_on_one_machine_it_is_localhost() -> None:
 def test_on_several_it_is_the_address_that_the_database_sees() -> None:
     assert url("192.0.2.7") == "http://192.0.2.7:6830"
     assert url("2001:db8::7", host="::") == "http://[2001:db8::7]:6830"
-    # Peers come by the load balancer, which could pass a request to any process.
+    # The advertised URL is the load balancer, which could route a request to any process.
     assert url("192.0.2.7", advertise_url="https://files.example") == "http://192.0.2.7:6830"
 
 

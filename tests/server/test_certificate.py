@@ -1,4 +1,4 @@
-"""A node renews its certificate by itself, in time, and no connection notices."""
+"""Tests that a node renews its certificate in time without dropping connections."""
 
 import asyncio
 import ssl
@@ -21,7 +21,7 @@ AUTHORITY = CertificateAuthority(SigningKey(b"k" * 32))
 
 
 class Kept:
-    """The certificate of a node whose clock and names a test sets."""
+    """The certificate of a node whose clock and names the test controls."""
 
     def __init__(self, folder: Path) -> None:
         self.file = folder / "node.pem"
@@ -39,7 +39,7 @@ class Kept:
         self.serial = serial
 
     async def renewed(self) -> bool:
-        """Whether a look makes another certificate."""
+        """Run the renewal check and return whether it issued a new certificate."""
         before = self.serial
         await self.own.renew()
         return self.serial != before

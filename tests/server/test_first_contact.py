@@ -1,4 +1,4 @@
-"""Who joins a cluster by HTTPS trusts nobody whom no person has chosen."""
+"""Tests that a node joining over HTTPS trusts only a CA that the user approved."""
 
 from typing import Any
 

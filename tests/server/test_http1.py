@@ -1,4 +1,4 @@
-"""The connection: what a client can make it hold is bounded, and no answer is made up."""
+"""Tests for request parsing, timeouts and resource limits of HTTP/1 connections."""
 
 import asyncio
 import contextlib
@@ -164,7 +164,7 @@ async def test_who_goes_silent_is_let_go(site: Site) -> None:
 
 
 async def test_who_drips_has_time_for_a_body_but_not_for_a_head(site: Site) -> None:
-    # Sixty drops, 20 ms apart, take longer than a silence may.
+    # Sixty pieces, 20 ms apart, take longer than the timeout.
     with patch.multiple(http1, HEAD_SECONDS=1.0, BODY_SECONDS=1.0, LINGER_SECONDS=0.5):
         heard = await asyncio.gather(
             site.hear(CHUNKED, *[b"1\r\na\r\n"] * 60, b"0\r\n\r\n", b"junk\r\n", after=1),
@@ -181,7 +181,7 @@ async def test_who_waits_for_us_is_not_let_go(site: Site) -> None:
         assert await site.hear(GET % 1, b"", b"junk\r\n") == [200]
 
 
-# Room
+# Connection limit
 @pytest.mark.parametrize("has_asked", [True, False], ids=["waiting for us", "just connected"])
 async def test_only_so_many_connections_are_open(site: Site, *, has_asked: bool) -> None:
     site.may_answer.clear()
@@ -199,7 +199,7 @@ async def test_who_has_asked_for_nothing_for_longest_makes_room(site: Site) -> N
     with patch.object(limits, "MAX_CONNECTIONS", 2), patch.object(http1, "IDLE_SECONDS", 0.0):
         oldest, its_writer = await site.connect(b"GET / HT")
         await until(lambda: site.state.connections)
-        await asyncio.sleep(0.005)  # the loop's clock counts milliseconds: else both are as old
+        await asyncio.sleep(0.005)  # the loop's clock has 1 ms resolution: avoid a tie
         reader, writer = await site.connect(GET % 1)
         await reader.readuntil(b"done")
         assert await site.hear(LAST) == [200]
@@ -211,7 +211,7 @@ async def test_who_has_asked_for_nothing_for_longest_makes_room(site: Site) -> N
     its_writer.close()
 
 
-# Long bodies of known length, which come past the parser
+# Long bodies of known length, which bypass the parser
 @pytest.mark.parametrize(
     "size", [LONG_BODY - 1, LONG_BODY, LONG_BODY + 1, MOST + LONG_BODY, 5 * MOST + 7]
 )
@@ -232,7 +232,7 @@ async def test_a_long_body_arrives_whole_and_the_next_request_is_read(
 
 
 class Reader:
-    """An application that notes how a body comes, and lends it memory if it has some."""
+    """An application that records body pieces and optionally provides a memory budget."""
 
     def __init__(self, memory: int = 0) -> None:
         self.budget, self.lends = Budget(memory), bool(memory)

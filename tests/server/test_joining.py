@@ -1,4 +1,4 @@
-"""What a start does after the node joined another cluster while it ran."""
+"""Tests for restarting a node that joined another cluster while running."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What one run of a node leaves to the next in the same process."""
+"""Tests for restarting a node within the same process."""
 
 import weakref
 from unittest.mock import Mock

@@ -1,4 +1,4 @@
-"""Long files, written to the socket by the thread that reads them."""
+"""Tests for large files that the reading thread writes directly to the socket."""
 
 import asyncio
 import os
@@ -25,7 +25,7 @@ CHUNK = 150_001
 
 
 class Files:
-    """Answers everything with the same long file; the chunk at ``damaged`` cannot be read."""
+    """Serves one large file for every request. The chunk at ``damaged`` is unreadable."""
 
     def __init__(self, damaged: int = SIZE) -> None:
         self.damaged = damaged
@@ -50,7 +50,7 @@ class Files:
 
 
 async def fetch(site: Site, count: int = 1, pause: float = 0) -> list[bytes]:
-    """The bodies of some answers on one connection, or what there is of them."""
+    """Return the bodies, possibly truncated, of ``count`` responses on one connection."""
     reader, writer = await site.connect(GET % 1 * count, limit=64 * KIB)
     bodies = [bytearray() for _ in range(count)]
     for body in bodies:
@@ -88,7 +88,7 @@ async def test_long_files_come_whole_and_one_thread_at_a_time_writes(
         await site.free()
     assert got == [[DATA] * count] * readers
     assert (writing[-1], max(writing)) == (0, 1)
-    assert readers > 1 or sum(sent) > SIZE  # of both, most
+    assert readers > 1 or sum(sent) > SIZE  # most of both responses
 
 
 async def test_damage_on_the_way_breaks_the_answer_off(site: Site) -> None:

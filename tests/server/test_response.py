@@ -1,4 +1,4 @@
-"""Answers: also old, simple and slow clients read them whole, or see that they are not whole."""
+"""Tests that old and slow clients receive whole responses or can detect truncation."""
 
 import asyncio
 import contextlib
@@ -25,11 +25,11 @@ PIECES = (b"a" * 10, b"b" * 300_000, b"c" * 70_000, b"", b"d" * 65_535, b"e" * 2
 PUT = b"PUT / HTTP/1.1\r\nHost: x\r\n"
 ASKS = PUT + b"Expect: 100-continue\r\nContent-Length: 3\r\n"
 REFUSING = Response(b"no", 401)
-"""Refuses before it looks at the body."""
+"""Rejects a request without reading its body."""
 
 
 async def pieces(scope: Scope, receive: Receive, send: Send) -> None:
-    """Answers without a length; at /torn it fails in the middle."""
+    """Stream a response of unknown length. At /torn, fail partway through."""
 
     async def made() -> AsyncIterator[bytes]:
         for at, piece in enumerate(PIECES):
@@ -104,7 +104,7 @@ async def test_http_1_0_gets_no_interim_answer_and_a_proxy_none_with_the_answer(
     writer.close()
 
 
-# Bodies that are not wanted
+# Bodies of rejected requests
 @pytest.mark.parametrize("fields", [b"Connection: close\r\n", b""])
 async def test_who_sends_a_long_body_still_reads_why_it_is_not_wanted(
     site: Site, fields: bytes
@@ -162,7 +162,7 @@ async def test_who_asked_whether_to_send_and_may_not_need_not_and_is_forgotten(s
             gc.collect()
 
 
-# Who does not take its answer is waited for, for a while, and costs nothing for ever
+# A client that does not read its response eventually times out
 def slow_reader(site: Site, mebibytes: int, buffer: int = 4096) -> socket.socket:
     async def app(_scope: Scope, _receive: Receive, send: Send) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": []})
@@ -212,7 +212,7 @@ async def test_an_answer_without_framing_that_is_given_up_does_not_end_like_a_wh
 
 
 def read_all(talk: socket.socket, slow_s: float = 0) -> int:
-    """Read to the end, for some seconds far slower than the system's buffers are large."""
+    """Read to the end, very slowly for the first ``slow_s`` seconds."""
     size, fast_at = 0, time.monotonic() + slow_s
     while piece := talk.recv(16 * KIB):
         size += len(piece)

@@ -1,4 +1,4 @@
-"""A node listens at every address that its host has, and stops without losing answers."""
+"""Tests for listening on all addresses of a host and for graceful shutdown."""
 
 import asyncio
 import errno
@@ -40,7 +40,7 @@ class Host:
 
 
 def named(monkeypatch: pytest.MonkeyPatch, *places: tuple[socket.AddressFamily, str]) -> Settings:
-    """A host whose name stands for some addresses."""
+    """Return settings whose host name resolves to the given addresses."""
 
     def look_up(_host: str, port: int, **_: object) -> list[Any]:
         kind = socket.SOCK_STREAM
@@ -171,6 +171,6 @@ async def test_handshakes_that_never_end_count_as_connections_and_keep_nobody_ou
         writer.transport.abort()
         await asyncio.sleep(0.1)
         assert sum(not one.at_eof() for one, _ in silent) <= 40
-    await until(lambda: all(one.at_eof() for one, _ in silent))  # a stop ends the others
+    await until(lambda: all(one.at_eof() for one, _ in silent))  # shutdown closes the rest
     for _, one in silent:
         one.close()

@@ -1,4 +1,4 @@
-"""Answers that have one shape for both ends."""
+"""Tests for response bodies that the node and the library share."""
 
 import msgspec
 import pytest

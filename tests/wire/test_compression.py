@@ -1,4 +1,4 @@
-"""How frames are compressed, and what a compressed answer may do to its reader."""
+"""Tests for frame compression and for the limits on decompression."""
 
 import gzip
 import zlib

@@ -1,4 +1,4 @@
-"""Dates as HTTP has them."""
+"""Tests for parsing and formatting HTTP dates."""
 
 import pytest
 

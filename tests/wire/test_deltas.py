@@ -1,4 +1,4 @@
-"""How deltas are asked for, and sent."""
+"""Tests for the encoding of delta requests and delta frames."""
 
 import pytest
 from hypothesis import given, settings

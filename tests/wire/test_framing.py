@@ -1,4 +1,4 @@
-"""Frames survive any way of cutting the stream; nothing but END ends it well."""
+"""Tests that frames decode however the stream is split, and only END completes it."""
 
 import itertools
 import time

@@ -1,4 +1,4 @@
-"""Header fields, both ways, and what is refused."""
+"""Tests for parsing, formatting and rejecting HTTP header fields."""
 
 from urllib.parse import unquote
 
