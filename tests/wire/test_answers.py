@@ -27,7 +27,7 @@ from aeorsync.client.model import Copied, Promoted, Undeleted
         ),
     ],
 )
-def test_a_node_sends_the_fields_of_the_protocol_in_their_order_and_the_library_reads_them(
+def test_node_sends_fields_in_protocol_order_and_the_library_decodes_them(
     answer: msgspec.Struct, sent: bytes, read: msgspec.Struct
 ) -> None:
     assert msgspec.json.encode(answer) == sent
