@@ -12,7 +12,7 @@ from aeorsync.wire.compression import PIECE, Compressor, Decompressor, Encoding,
 
 
 @pytest.mark.parametrize("encoding", Encoding)
-def test_what_is_asked_for_is_understood(encoding: Encoding) -> None:
+def test_accept_encoding_header_round_trips(encoding: Encoding) -> None:
     assert accepted(accept(encoding)) is encoding
 
 
@@ -31,13 +31,13 @@ def test_what_is_asked_for_is_understood(encoding: Encoding) -> None:
         ("br", Encoding.NONE),
     ],
 )
-def test_others_ask_in_their_own_words(header: str | None, encoding: Encoding) -> None:
+def test_accept_encoding_of_other_clients_is_parsed(header: str | None, encoding: Encoding) -> None:
     assert accepted(header) is encoding
 
 
 @settings(max_examples=25)
 @given(st.lists(st.binary(max_size=2000)), st.integers(1, 100))
-def test_what_was_squeezed_comes_out_whole_however_it_is_cut(parts: list[bytes], cut: int) -> None:
+def test_compressed_data_round_trips_however_it_is_split(parts: list[bytes], cut: int) -> None:
     squeezer, inflater = Compressor(), Decompressor()
     data = b"".join([*map(squeezer.feed, parts), squeezer.finish()])
     assert gzip.decompress(data) == b"".join(parts)
@@ -46,7 +46,7 @@ def test_what_was_squeezed_comes_out_whole_however_it_is_cut(parts: list[bytes],
     inflater.finish()
 
 
-def test_a_bomb_is_unpacked_only_as_far_as_somebody_wants_it() -> None:
+def test_decompression_bomb_is_inflated_only_on_demand() -> None:
     bomb = zlib.compress(bytes(20 * PIECE), wbits=31)
     assert len(bomb) < PIECE // 10
     inflater = Decompressor()
@@ -59,13 +59,13 @@ def test_a_bomb_is_unpacked_only_as_far_as_somebody_wants_it() -> None:
     [b"plain text", gzip.compress(b"one") + gzip.compress(b"two"), gzip.compress(b"one") + b"x"],
     ids=["not gzip", "two", "one and more"],
 )
-def test_what_is_not_one_whole_gzip_is_refused(data: bytes) -> None:
+def test_anything_but_a_single_gzip_stream_is_rejected(data: bytes) -> None:
     inflater = Decompressor()
     with pytest.raises(BadRequestError):
         list(inflater.feed(data))
 
 
-def test_one_that_was_cut_off_is_refused() -> None:
+def test_truncated_gzip_stream_is_rejected() -> None:
     inflater = Decompressor()
     assert list(inflater.feed(gzip.compress(b"whole")[:-1])) == [b"whole"]
     with pytest.raises(BadRequestError, match="cut off"):
