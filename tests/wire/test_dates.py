@@ -19,7 +19,7 @@ def test_all_three_forms_of_a_date_are_read(text: str) -> None:
     assert parse_date(text) == SECONDS
 
 
-def test_a_date_is_written_in_the_one_form_for_all() -> None:
+def test_date_is_formatted_in_the_preferred_http_format() -> None:
     assert print_date(SECONDS) == "Sun, 06 Nov 1994 08:49:37 GMT"
 
 
@@ -36,5 +36,5 @@ def test_a_date_is_written_in_the_one_form_for_all() -> None:
         "Sun, 06 Nov 1994 08:49:37 GMT" + " " * 99,
     ],
 )
-def test_what_is_no_date_is_none(text: str) -> None:
+def test_invalid_date_parses_as_none(text: str) -> None:
     assert parse_date(text) is None
