@@ -16,11 +16,11 @@ names = st.binary(min_size=32, max_size=32)
 
 @settings(max_examples=25)
 @given(st.dictionaries(names, st.lists(names, max_size=MAX_BASES).map(tuple), max_size=4))
-def test_wants_are_read_as_they_were_written(wants: dict[bytes, tuple[bytes, ...]]) -> None:
+def test_delta_request_round_trips(wants: dict[bytes, tuple[bytes, ...]]) -> None:
     assert parse_wants(encode_wants(list(wants), wants)) == wants
 
 
-def test_no_more_bases_are_named_than_may_be() -> None:
+def test_delta_request_limits_the_number_of_bases() -> None:
     many = {NAME: [bytes((at,)) * 32 for at in range(MAX_BASES + 3)]}
     assert parse_wants(encode_wants([NAME], many))[NAME] == tuple(many[NAME][:MAX_BASES])
 
@@ -36,12 +36,12 @@ def test_no_more_bases_are_named_than_may_be() -> None:
         b"\xff" + NAME,
     ],
 )
-def test_wants_that_cannot_be_are_refused(body: bytes) -> None:
+def test_malformed_delta_request_is_rejected(body: bytes) -> None:
     with pytest.raises(BadRequestError):
         parse_wants(body)
 
 
-def test_a_delta_is_read_as_it_was_written() -> None:
+def test_delta_frame_round_trips() -> None:
     delta = Delta(NAME, 7, (BASE, NAME), b"how")
     (frame,) = framing.Decoder().feed(encode_delta(delta))
     assert frame.kind is framing.Kind.DELTA
@@ -60,6 +60,6 @@ def test_a_delta_is_read_as_it_was_written() -> None:
         NAME + b"\0\0\0\1\1" + BASE + bytes(MAX_CHUNK + 1),
     ],
 )
-def test_a_delta_that_cannot_be_is_refused(payload: bytes) -> None:
+def test_malformed_delta_frame_is_rejected(payload: bytes) -> None:
     with pytest.raises(BadRequestError):
         parse_delta(payload)
