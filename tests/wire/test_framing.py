@@ -111,7 +111,7 @@ def test_a_large_frame_in_small_pieces_is_not_copied_again_and_again() -> None:
         st.tuples(st.just(Codec.ZSTD), st.integers(0, MAX_CHUNK), st.binary(max_size=20)),
     ),
 )
-def test_a_chunk_survives_its_frame(name: bytes, rest: tuple[Codec, int, bytes]) -> None:
+def test_chunk_frame_round_trips(name: bytes, rest: tuple[Codec, int, bytes]) -> None:
     (frame,) = Decoder().feed(framing.encode_chunk(name, *rest))
     assert frame.kind is Kind.CHUNK
     assert framing.parse_chunk(frame.payload) == Chunk(name, *rest)
@@ -134,7 +134,7 @@ NAME = bytes(32)
         NAME + b"\1\0\0\0\1" + bytes(MAX_CHUNK + 1),
     ],
 )
-def test_a_chunk_that_cannot_be_is_refused(payload: bytes) -> None:
+def test_malformed_chunk_frame_is_rejected(payload: bytes) -> None:
     with pytest.raises(BadRequestError):
         framing.parse_chunk(payload)
 
