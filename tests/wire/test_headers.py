@@ -31,7 +31,7 @@ tags = st.builds(ETag, opaques, st.booleans())
         ('"*"', ETags(is_any=False, tags=(ETag("*"),))),
     ],
 )
-def test_a_list_of_tags_is_read(text: str, expected: ETags) -> None:
+def test_etag_list_is_parsed(text: str, expected: ETags) -> None:
     assert headers.parse_etags(text) == expected
 
 
@@ -45,14 +45,14 @@ def test_a_list_of_tags_is_read(text: str, expected: ETags) -> None:
         '"a"' + "," * 16_000,
     ],
 )
-def test_what_is_no_list_of_tags_is_refused(text: str) -> None:
+def test_malformed_etag_list_is_rejected(text: str) -> None:
     with pytest.raises(BadRequestError):
         headers.parse_etags(text)
 
 
 @settings(max_examples=30)
 @given(st.lists(tags, min_size=1, max_size=64))
-def test_tags_survive_their_text(some: list[ETag]) -> None:
+def test_etags_round_trip(some: list[ETag]) -> None:
     text = ", ".join(
         ("W/" if tag.is_weak else "") + headers.print_etag(tag.opaque) for tag in some
     )
@@ -64,7 +64,7 @@ def test_tags_survive_their_text(some: list[ETag]) -> None:
 @pytest.mark.parametrize(
     "text", ['"a_-b"', 'W/"a_-b"', '"a_-b-gzip"', '"a_-b-br"', '"a_-b--gzip"']
 )
-def test_a_tag_means_the_same_after_a_proxy_compressed_its_file(text: str) -> None:
+def test_etag_still_matches_after_a_proxy_compressed_the_response(text: str) -> None:
     assert "a_-b" in headers.parse_etags(text).names()
 
 
@@ -110,7 +110,7 @@ def test_a_range_is_read_or_ignored(
         ("1-", 0),
     ],
 )
-def test_a_range_that_cannot_be_served_tells_the_size(span: str, size: int) -> None:
+def test_unsatisfiable_range_error_reports_the_size(span: str, size: int) -> None:
     with pytest.raises(BadRangeError) as caught:
         headers.parse_range(f"bytes={span}", size)
     assert caught.value.size == size
@@ -166,11 +166,11 @@ def test_a_time_of_another_form_is_refused(text: str) -> None:
 
 @settings(max_examples=30)
 @given(st.integers(-MAX_TIME, MAX_TIME))
-def test_a_time_survives_its_text(ns: int) -> None:
+def test_mtime_round_trips(ns: int) -> None:
     assert headers.parse_mtime(headers.print_mtime(ns)) == ns
 
 
-def test_a_time_that_no_version_can_have_becomes_the_nearest() -> None:
+def test_out_of_range_mtime_is_clamped() -> None:
     assert headers.parse_mtime("9999999999999999") == MAX_TIME
     assert headers.parse_mtime("-4611686018427.387904") == -MAX_TIME
     assert headers.print_mtime(1 << 90) == headers.print_mtime(MAX_TIME)
@@ -201,7 +201,7 @@ def test_a_path_in_a_header_is_percent_encoded(path: str, text: str) -> None:
 
 @settings(max_examples=30)
 @given(st.text(max_size=20))
-def test_a_path_survives_its_header(text: str) -> None:
+def test_path_header_round_trips(text: str) -> None:
     try:
         path = paths.parse(text)
     except (BadRequestError, NotFoundError):
@@ -218,7 +218,7 @@ def test_a_header_that_is_no_path_is_refused(text: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["a.zip", 'a"b\\c%41.zip', "é日.zip", "a\r\nb", "a;b=c, d.zip"])
-def test_an_attachment_has_a_name_for_every_program(name: str) -> None:
+def test_attachment_has_an_ascii_and_a_utf8_filename(name: str) -> None:
     field = headers.print_attachment(name)
     assert field.isascii()
     assert field.isprintable()
