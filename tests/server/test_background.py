@@ -19,20 +19,20 @@ def url(seen_at: str | None, **flags: str) -> str:
     return process_url(load({**SHARED, **flags}, KEYS), 6830, seen_at)
 
 
-def test_on_one_machine_it_is_localhost() -> None:
+def test_process_url_is_localhost_on_a_single_machine() -> None:
     for seen_at in (None, "127.0.0.1", "::1"):
         assert url(seen_at) == "http://localhost:6830"
         assert url(seen_at, host="127.0.0.1") == "http://127.0.0.1:6830"
 
 
-def test_on_several_it_is_the_address_that_the_database_sees() -> None:
+def test_process_url_is_the_address_seen_by_a_remote_database() -> None:
     assert url("192.0.2.7") == "http://192.0.2.7:6830"
     assert url("2001:db8::7", host="::") == "http://[2001:db8::7]:6830"
     # The advertised URL is the load balancer, which could route a request to any process.
     assert url("192.0.2.7", advertise_url="https://files.example") == "http://192.0.2.7:6830"
 
 
-def test_what_somebody_says_counts() -> None:
+def test_explicit_host_or_own_url_takes_precedence() -> None:
     assert url("192.0.2.7", host="10.0.0.7") == "http://10.0.0.7:6830"
     assert url("192.0.2.7", own_url="http://a.example:1") == "http://a.example:1"
 
