@@ -60,7 +60,7 @@ async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: K
     assert key == NOW // 1000, "the key stays, so a revocation does"
 
 
-async def test_new_names_and_a_clock_that_was_set_need_another_certificate(kept: Kept) -> None:
+async def test_new_names_or_a_clock_set_back_renew_the_certificate(kept: Kept) -> None:
     assert await kept.renewed()
     kept.names = ["nas"]
     assert not await kept.renewed()
@@ -74,7 +74,7 @@ async def test_new_names_and_a_clock_that_was_set_need_another_certificate(kept:
     assert await kept.renewed()
 
 
-async def test_after_a_start_the_certificate_is_the_same_unless_it_is_of_another_cluster(
+async def test_restart_keeps_the_certificate_unless_it_is_foreign_or_invalid(
     kept: Kept,
 ) -> None:
     assert await kept.renewed()
@@ -92,7 +92,7 @@ async def test_after_a_start_the_certificate_is_the_same_unless_it_is_of_another
         assert AUTHORITY.read(kept.file.read_bytes()).serial.node_id == 42
 
 
-async def test_without_room_the_old_certificate_stays(kept: Kept) -> None:
+async def test_old_certificate_is_kept_when_the_disk_is_full(kept: Kept) -> None:
     assert await kept.renewed()
     before, full = kept.file.read_bytes(), OSError(28, "No space left on device")
     kept.clock.now += 300 * DAY_MS
