@@ -30,18 +30,18 @@ def shown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(first_contact, "is_trusted", is_trusted)
 
 
-def test_an_unknown_authority_is_a_question_and_never_an_answer() -> None:
+def test_unknown_ca_requires_user_confirmation() -> None:
     with pytest.raises(UnknownAuthorityError) as caught:
         run(dial_first(ADDRESS, None, dial))
     assert caught.value.fingerprint == fingerprint(SHOWN)
     assert caught.value.fingerprint in caught.value.question
 
 
-def test_only_the_authority_with_the_given_fingerprint_is_trusted() -> None:
+def test_only_the_ca_with_the_given_fingerprint_is_trusted() -> None:
     with pytest.raises(StartupError, match="nothing was sent"):
         run(dial_first(ADDRESS, "0" * 64, dial))
     assert run(dial_first(ADDRESS, fingerprint(SHOWN), dial)) is not dial
 
 
-def test_without_https_there_is_nothing_to_trust() -> None:
+def test_plain_http_needs_no_ca() -> None:
     assert run(dial_first("http://nas:6830", None, dial)) is dial
