@@ -60,7 +60,7 @@ READ_IN_TWO_WAYS = {
 
 
 @pytest.mark.parametrize("name", HEADS)
-async def test_a_head_is_bounded_however_it_comes(site: Site, name: str) -> None:
+async def test_request_head_size_is_limited_however_it_is_split(site: Site, name: str) -> None:
     head, expected = HEADS[name]
     for size in (len(head), 10_000):
         answer = await site.say(*(head[at : at + size] for at in range(0, len(head), size)))
@@ -69,12 +69,12 @@ async def test_a_head_is_bounded_however_it_comes(site: Site, name: str) -> None
     assert len(site.seen) == (2 if expected == 200 else 0)
 
 
-async def test_what_is_no_http_or_could_be_read_in_two_ways_is_refused_in_json(site: Site) -> None:
+async def test_invalid_or_ambiguous_request_is_rejected_with_json(site: Site) -> None:
     for name, sent in {"junk": b"junk\r\n\r\n", **READ_IN_TWO_WAYS}.items():
         assert (refusal(await site.say(sent)), site.seen) == (([400], "INVALID_INPUT"), []), name
 
 
-async def test_every_host_there_can_be_is_taken(site: Site) -> None:
+async def test_every_valid_host_header_is_accepted(site: Site) -> None:
     for host in (
         b"X.example:80",
         b"[::1]:6830",
@@ -111,7 +111,7 @@ async def test_an_upgrade_without_a_body_is_ignored(
 
 
 # Bodies, and requests behind them
-async def test_trailers_are_bounded_too_and_not_taken_for_fields(site: Site) -> None:
+async def test_trailers_are_limited_and_not_treated_as_headers(site: Site) -> None:
     for trailers in (b"X: a\r\n" * 201, b"X: " + b"a" * limits.MAX_HEAD):
         assert await site.hear(CHUNKED + b"1\r\na\r\n0\r\n", trailers, b"\r\n\r\n") == [499]
     await site.say(CHUNKED + b"1\r\na\r\n0\r\nIf-Match: *\r\n\r\n" + b"junk\r\n")
@@ -120,7 +120,7 @@ async def test_trailers_are_bounded_too_and_not_taken_for_fields(site: Site) -> 
 
 
 @pytest.mark.parametrize("count", [2, limits.MAX_WAITING + 1, limits.MAX_WAITING + 2, 5000])
-async def test_only_so_many_requests_wait_and_hear_their_answers_and_no_other(
+async def test_pipelined_requests_are_limited_and_answered_in_order(
     site: Site, count: int
 ) -> None:
     site.answer_in(0.1)
@@ -131,13 +131,13 @@ async def test_only_so_many_requests_wait_and_hear_their_answers_and_no_other(
     assert site.seen == [(f"/{at}", b"") for at in range(served)]
 
 
-async def test_a_broken_body_is_told_to_its_handler_and_gets_no_second_answer(site: Site) -> None:
+async def test_broken_body_is_reported_to_the_handler_without_a_second_response(site: Site) -> None:
     assert await site.hear(GET % 1 + CHUNKED + b"1\r\na\r\nzz\r\n") == [200, 499]
     assert site.seen == [("/1", b""), ("/body", None)]
     assert await site.hear(CHUNKED.replace(b"/body", b"/early"), b"zz\r\n") == [499]
 
 
-def test_one_piece_is_handed_on_as_it_came_and_more_are_joined() -> None:
+def test_single_body_piece_is_not_copied_and_several_are_joined() -> None:
     waiting, piece = RequestBody(), b"x" * 100_000
     assert (bool(waiting), bytes(waiting)) == (False, b"")
     waiting += piece
@@ -148,7 +148,7 @@ def test_one_piece_is_handed_on_as_it_came_and_more_are_joined() -> None:
 
 
 # Time
-async def test_who_goes_silent_is_let_go(site: Site) -> None:
+async def test_idle_client_times_out(site: Site) -> None:
     expected = {
         b"": [],
         b"\r\n": [],
@@ -163,7 +163,7 @@ async def test_who_goes_silent_is_let_go(site: Site) -> None:
     assert dict(zip(expected, heard, strict=True)) == expected
 
 
-async def test_who_drips_has_time_for_a_body_but_not_for_a_head(site: Site) -> None:
+async def test_slow_client_may_trickle_a_body_but_not_a_head(site: Site) -> None:
     # Sixty pieces, 20 ms apart, take longer than the timeout.
     with patch.multiple(http1, HEAD_SECONDS=1.0, BODY_SECONDS=1.0, LINGER_SECONDS=0.5):
         heard = await asyncio.gather(
@@ -175,7 +175,7 @@ async def test_who_drips_has_time_for_a_body_but_not_for_a_head(site: Site) -> N
     assert dict(site.seen) == {"/body": b"a" * 60, "/long": b"a" * LONG_BODY, "/last": b""}
 
 
-async def test_who_waits_for_us_is_not_let_go(site: Site) -> None:
+async def test_client_waiting_for_a_response_does_not_time_out(site: Site) -> None:
     site.answer_in(0.3)
     with patch.multiple(http1, HEAD_SECONDS=0.05, BODY_SECONDS=0.05):
         assert await site.hear(GET % 1, b"", b"junk\r\n") == [200]
@@ -183,7 +183,7 @@ async def test_who_waits_for_us_is_not_let_go(site: Site) -> None:
 
 # Connection limit
 @pytest.mark.parametrize("has_asked", [True, False], ids=["waiting for us", "just connected"])
-async def test_only_so_many_connections_are_open(site: Site, *, has_asked: bool) -> None:
+async def test_number_of_connections_is_limited(site: Site, *, has_asked: bool) -> None:
     site.may_answer.clear()
     with patch.object(limits, "MAX_CONNECTIONS", 1):
         reader, writer = await site.connect(LAST if has_asked else b"")
@@ -195,7 +195,7 @@ async def test_only_so_many_connections_are_open(site: Site, *, has_asked: bool)
     writer.close()
 
 
-async def test_who_has_asked_for_nothing_for_longest_makes_room(site: Site) -> None:
+async def test_longest_idle_connection_is_closed_at_the_connection_limit(site: Site) -> None:
     with patch.object(limits, "MAX_CONNECTIONS", 2), patch.object(http1, "IDLE_SECONDS", 0.0):
         oldest, its_writer = await site.connect(b"GET / HT")
         await until(lambda: site.state.connections)
@@ -253,7 +253,7 @@ class Reader:
             await Response()(scope, receive, send)
 
 
-async def test_what_a_slow_client_sent_waits_for_no_full_buffer_and_is_not_lost_as_it_leaves(
+async def test_partial_body_is_delivered_promptly_and_survives_a_disconnect(
     site: Site,
 ) -> None:
     site.app = reader = Reader()
@@ -273,7 +273,7 @@ async def test_what_a_slow_client_sent_waits_for_no_full_buffer_and_is_not_lost_
 @pytest.mark.parametrize(
     ("memory", "lent", "piece"), [(100 * MOST, http1.BUFFER_COST, MOST), (MOST, 0, MOST // 2)]
 )
-async def test_large_pieces_are_for_requests_that_have_memory_for_them(
+async def test_large_body_pieces_require_memory_budget(
     site: Site, memory: int, lent: int, piece: int
 ) -> None:
     site.app = reader = Reader(memory)
@@ -289,7 +289,7 @@ async def test_large_pieces_are_for_requests_that_have_memory_for_them(
     assert max(map(len, reader.parts)) <= piece
 
 
-async def test_who_takes_long_or_leaves_gives_the_memory_back(site: Site) -> None:
+async def test_slow_or_disconnected_client_releases_its_buffer_memory(site: Site) -> None:
     site.app = reader = Reader(100 * MOST)
     with patch.object(http1, "HELD_SECONDS", 0.05):
         _, writer = await site.connect(HEAD % (8 * MOST) + b"a" * (4 * MOST) + b"b")
