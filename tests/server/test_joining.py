@@ -15,7 +15,7 @@ async def nobody() -> None:
     raise AssertionError("another node was asked")
 
 
-def test_a_start_that_names_the_former_cluster_does_not_go_back_to_it(tmp_path: Path) -> None:
+def test_restart_with_the_old_join_address_does_not_rejoin_the_old_cluster(tmp_path: Path) -> None:
     folder, repository = DataFolder(tmp_path), memory_repository()
     key = SigningKey(b"k" * 32).to_text()
     folder.grant(GrantedJoin("http://there", 2, key, settled="http://former"))
