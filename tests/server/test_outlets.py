@@ -91,14 +91,14 @@ async def test_long_files_come_whole_and_one_thread_at_a_time_writes(
     assert readers > 1 or sum(sent) > SIZE  # most of both responses
 
 
-async def test_damage_on_the_way_breaks_the_answer_off(site: Site) -> None:
+async def test_damaged_chunk_aborts_the_response(site: Site) -> None:
     site.app = Files(damaged=7 * MIB)
     [body] = await fetch(site)
     assert (len(body) < SIZE, DATA.startswith(body)) == (True, True)
 
 
 @IN_ASYNCIO
-async def test_no_more_is_read_for_who_has_gone_or_takes_nothing(site: Site) -> None:
+async def test_reading_stops_when_the_client_disconnects_or_stalls(site: Site) -> None:
     site.app = left = Files()
     with patch.object(http1, "SEND_SECONDS", 0.2), socket.socket() as client:
         reader, writer = await site.connect(GET % 1)
@@ -113,7 +113,7 @@ async def test_no_more_is_read_for_who_has_gone_or_takes_nothing(site: Site) -> 
     assert max(left.read, stuck.read) < SIZE - CHUNK
 
 
-def test_what_a_thread_writes_never_reaches_the_connection_that_came_after() -> None:
+def test_socket_writer_never_writes_to_a_reused_file_descriptor() -> None:
     before, client = socket.socketpair()
     number = before.fileno()
     with SocketWriter(number) as basin:
@@ -130,7 +130,7 @@ def test_what_a_thread_writes_never_reaches_the_connection_that_came_after() -> 
         one.close()
 
 
-def test_what_a_socket_does_not_take_is_left_and_others_have_their_turn() -> None:
+def test_socket_writer_keeps_unsent_bytes_and_yields_after_its_quota() -> None:
     ours, client = socket.socketpair()
     ours.settimeout(0)
     with SocketWriter(ours.fileno()) as basin:
