@@ -40,7 +40,7 @@ async def pieces(scope: Scope, receive: Receive, send: Send) -> None:
     await StreamingResponse(made())(scope, receive, send)
 
 
-async def test_each_piece_is_a_chunk_and_a_long_one_is_not_copied_for_that(site: Site) -> None:
+async def test_each_piece_is_one_http_chunk_and_large_pieces_are_not_copied(site: Site) -> None:
     def connection_made(self: BoundedProtocol, transport: asyncio.Transport) -> None:
         made(self, transport)
         self.transport = Mock(wraps=transport)
@@ -57,7 +57,7 @@ async def test_each_piece_is_a_chunk_and_a_long_one_is_not_copied_for_that(site:
     assert {id(piece) for piece in PIECES if len(piece) >= 65_536} <= written
 
 
-async def test_an_answer_to_http_1_0_has_no_chunks_and_one_to_head_no_piece(site: Site) -> None:
+async def test_http_1_0_response_is_not_chunked_and_head_response_has_no_body(site: Site) -> None:
     site.app = pieces
     answer = await site.say(b"GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
     head, _, body = answer.partition(b"\r\n\r\n")
@@ -67,7 +67,7 @@ async def test_an_answer_to_http_1_0_has_no_chunks_and_one_to_head_no_piece(site
         assert (statuses(head), body) == ([200], b""), asked
 
 
-async def test_nobody_takes_an_answer_that_broke_off_for_whole(site: Site) -> None:
+async def test_aborted_response_never_looks_complete(site: Site) -> None:
     site.app = pieces
     assert not (await site.say(b"GET /torn HTTP/1.1\r\nHost: x\r\n\r\n")).endswith(b"0\r\n\r\n")
     reader, writer = await site.connect(b"GET /torn HTTP/1.0\r\n\r\n")
@@ -76,7 +76,7 @@ async def test_nobody_takes_an_answer_that_broke_off_for_whole(site: Site) -> No
     writer.close()
 
 
-async def test_the_date_of_an_answer_is_that_of_its_moment(site: Site) -> None:
+async def test_date_header_is_current(site: Site) -> None:
     with patch.object(response, "_clock", clock := FakeClock()):
         for _ in range(2):
             assert f"date: {print_date(clock.now_ms() // 1000)}\r\n".encode() in await site.say(
@@ -85,7 +85,7 @@ async def test_the_date_of_an_answer_is_that_of_its_moment(site: Site) -> None:
             clock.now += 1000
 
 
-async def test_http_1_0_gets_no_interim_answer_and_a_proxy_none_with_the_answer(
+async def test_100_continue_is_omitted_for_http_1_0_and_delayed_for_proxies(
     site: Site,
 ) -> None:
     direct = ASKS + b"Connection: close\r\n\r\n"
@@ -106,7 +106,7 @@ async def test_http_1_0_gets_no_interim_answer_and_a_proxy_none_with_the_answer(
 
 # Bodies of rejected requests
 @pytest.mark.parametrize("fields", [b"Connection: close\r\n", b""])
-async def test_who_sends_a_long_body_still_reads_why_it_is_not_wanted(
+async def test_client_sending_a_large_body_still_receives_the_rejection(
     site: Site, fields: bytes
 ) -> None:
     def send_all_then_read() -> bytes:
@@ -120,7 +120,7 @@ async def test_who_sends_a_long_body_still_reads_why_it_is_not_wanted(
     assert statuses(await asyncio.to_thread(send_all_then_read)) == [401]
 
 
-async def test_a_refusal_waits_a_while_for_its_body_and_what_follows_half_of_one_is_no_request(
+async def test_rejected_body_is_drained_briefly_and_never_parsed_as_a_request(
     site: Site,
 ) -> None:
     site.app = REFUSING
@@ -133,7 +133,7 @@ async def test_a_refusal_waits_a_while_for_its_body_and_what_follows_half_of_one
     assert (statuses(answer), b"connection: close" in answer) == ([401], True)
 
 
-async def test_who_sends_for_ever_what_is_not_wanted_is_let_go(site: Site) -> None:
+async def test_endless_rejected_body_is_disconnected(site: Site) -> None:
     site.app = REFUSING
     with (
         patch.object(response, "DRAIN_SECONDS", 0.01),
@@ -148,7 +148,7 @@ async def test_who_sends_for_ever_what_is_not_wanted_is_let_go(site: Site) -> No
                     await asyncio.sleep(0.01)
 
 
-async def test_who_asked_whether_to_send_and_may_not_need_not_and_is_forgotten(site: Site) -> None:
+async def test_rejected_expect_continue_closes_and_frees_the_connection(site: Site) -> None:
     site.app = REFUSING
     for _ in range(3):
         answer = await site.say(ASKS + b"\r\n")
@@ -182,7 +182,7 @@ def slow_reader(site: Site, mebibytes: int, buffer: int = 4096) -> socket.socket
     [(50, GET % 1), (6, LAST), (6, GET % 1), (6, GET % 1 + b"NOISE\r\n")],
     ids=["under way", "complete and last", "complete", "complete, then noise"],
 )
-async def test_who_does_not_take_an_answer_is_let_go(
+async def test_client_that_does_not_read_the_response_times_out(
     site: Site, mebibytes: int, asked: bytes
 ) -> None:
     with (
@@ -194,7 +194,7 @@ async def test_who_does_not_take_an_answer_is_let_go(
         await site.free()
 
 
-async def test_an_answer_without_framing_that_is_given_up_does_not_end_like_a_whole_one(
+async def test_aborted_unframed_response_ends_with_a_connection_reset(
     site: Site,
 ) -> None:
     with slow_reader(site, 12, 256 * KIB) as talk:
@@ -220,7 +220,7 @@ def read_all(talk: socket.socket, slow_s: float = 0) -> int:
     return size
 
 
-async def test_who_reads_slowly_but_goes_on_gets_it_all(site: Site) -> None:
+async def test_slow_but_steady_reader_gets_the_whole_response(site: Site) -> None:
     with patch.object(http1, "SEND_SECONDS", 1.0), slow_reader(site, 12, 32 * KIB) as talk:
         talk.sendall(LAST)
         assert await asyncio.to_thread(read_all, talk, 2.5) > 12 * MIB
