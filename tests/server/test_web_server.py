@@ -53,7 +53,7 @@ def named(monkeypatch: pytest.MonkeyPatch, *places: tuple[socket.AddressFamily, 
     return cast("Settings", Host())
 
 
-def test_all_addresses_of_a_name_answer_at_one_port(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_addresses_of_a_host_name_listen_on_the_same_port(monkeypatch: pytest.MonkeyPatch) -> None:
     listeners = listen(named(monkeypatch, V6, V4, V4))
     try:
         names = [listener.getsockname()[:2] for listener in listeners]
@@ -64,7 +64,7 @@ def test_all_addresses_of_a_name_answer_at_one_port(monkeypatch: pytest.MonkeyPa
     assert [name for name, _ in names] in (["::1", "127.0.0.1"], ["127.0.0.1"])
 
 
-def test_an_address_that_this_machine_lacks_is_passed_over_and_never_all(
+def test_unavailable_address_is_skipped_unless_it_is_the_only_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     (listener,) = listen(named(monkeypatch, ELSEWHERE, V4))
@@ -75,7 +75,7 @@ def test_an_address_that_this_machine_lacks_is_passed_over_and_never_all(
     assert cast("OSError", failed.value.__cause__).errno == errno.EADDRNOTAVAIL
 
 
-def test_a_port_that_is_taken_at_one_of_them_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_in_use_on_any_address_fails_startup(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         settings = named(monkeypatch, (socket.AF_INET, "127.0.0.2"), V4)
         cast("Host", settings).port = other.getsockname()[1]
@@ -83,12 +83,12 @@ def test_a_port_that_is_taken_at_one_of_them_is_taken(monkeypatch: pytest.Monkey
             listen(settings)
 
 
-def test_a_host_that_can_be_no_name_is_told() -> None:
+def test_invalid_host_name_is_reported() -> None:
     with pytest.raises(StartupError, match=r"cannot listen on a\.\.b"):
         listen(cast("Settings", Host("a..b")))
 
 
-async def test_a_stop_waits_for_answers_over_tls_and_not_for_idle_clients(tmp_path: Path) -> None:
+async def test_shutdown_waits_for_tls_responses_but_not_for_idle_clients(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "ours")
     _, cert, _, key = authority.issue("127.0.0.1")
     trust = load_trust(authority.file)
@@ -111,7 +111,7 @@ async def test_a_stop_waits_for_answers_over_tls_and_not_for_idle_clients(tmp_pa
                 await asyncio.wait_for(stopping, 10)
 
 
-async def test_a_stop_gives_a_new_connection_a_moment_to_ask(site: Site) -> None:
+async def test_shutdown_lets_a_new_connection_send_its_request(site: Site) -> None:
     reader, writer = await site.connect()
     await until(lambda: site.state.connections)
     with patch.object(http1, "IDLE_SECONDS", 10):
@@ -123,7 +123,7 @@ async def test_a_stop_gives_a_new_connection_a_moment_to_ask(site: Site) -> None
     writer.close()
 
 
-async def test_a_request_that_outlasts_a_stop_gets_no_answer_and_has_ended_by_then(
+async def test_request_that_outlasts_shutdown_is_cancelled_without_a_response(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def writes(_scope: Scope, _receive: Receive, _send: Send) -> None:
@@ -140,7 +140,7 @@ async def test_a_request_that_outlasts_a_stop_gets_no_answer_and_has_ended_by_th
     writer.close()
 
 
-async def test_a_slow_reader_over_tls_gets_the_end_of_a_last_answer(tmp_path: Path) -> None:
+async def test_slow_tls_reader_gets_the_end_of_the_final_response(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "ours")
     _, cert, _, key = authority.issue("127.0.0.1")
 
@@ -158,7 +158,7 @@ async def test_a_slow_reader_over_tls_gets_the_end_of_a_last_answer(tmp_path: Pa
             assert (await asyncio.to_thread(read_late, site.port)).endswith(b"end")
 
 
-async def test_handshakes_that_never_end_count_as_connections_and_keep_nobody_out(
+async def test_stalled_handshakes_count_as_connections_and_do_not_block_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     authority = Authority(tmp_path, "ours")
