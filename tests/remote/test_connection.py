@@ -78,7 +78,7 @@ def test_an_error_response_raises_the_error_for_its_status_with_its_message(
     ],
     ids=["empty", "starting", "a page", "terminal escapes", "wrong type", "a secret", "deep"],
 )
-def test_a_peers_words_are_bounded_and_fit_to_be_shown(body: bytes, shown: str) -> None:
+def test_peer_error_text_is_truncated_and_sanitized(body: bytes, shown: str) -> None:
     with pytest.raises(BadRequestError) as caught:
         call(answer(400, body))
     assert shown in caught.value.message
@@ -101,7 +101,7 @@ def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, sh
 
 
 @pytest.mark.parametrize(("status", "words", "most"), [(400, "400", 1), (200, "too long", 64)])
-def test_an_answer_that_does_not_end_is_cut_off(status: int, words: str, most: int) -> None:
+def test_endless_response_is_cut_off(status: int, words: str, most: int) -> None:
     pieces = iter([b"x" * (1 << 16)] * 16 * most)
     with pytest.raises(BadRequestError, match=words):
         call(httpx.Response(status, stream=Body(each(pieces))))
@@ -130,7 +130,7 @@ def test_a_connection_the_peer_had_just_closed_is_tried_once_more() -> None:
         call(httpx.ReadError("reset"), httpx.RemoteProtocolError("closed"))
 
 
-async def test_a_connection_closed_here_leads_nowhere_also_while_an_answer_is_awaited() -> None:
+async def test_closed_connection_fails_pending_and_later_requests() -> None:
     async def fail(_: httpx.Request) -> httpx.Response:
         await way.close()
         raise httpx.ReadError("reset")
@@ -167,7 +167,7 @@ async def test_a_token_is_reused_and_dropped_when_the_peer_refuses_it() -> None:
     assert shown == ["Bearer one", "Bearer one", "Bearer two"]
 
 
-async def test_a_key_goes_to_no_other_server_that_a_path_names() -> None:
+async def test_key_is_not_sent_to_another_origin() -> None:
     peer = Mock(side_effect=[answer(200, b"{}")])
     way = Connection("https://peer", lambda: "key", httpx.MockTransport(peer))
     for other in ("https://other/x", "http://peer/x", "https://peer:1/x"):
@@ -176,7 +176,7 @@ async def test_a_key_goes_to_no_other_server_that_a_path_names() -> None:
     assert await way.call("GET", "https://peer/x") == b"{}"
 
 
-def test_the_environment_does_not_choose_the_way(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_httpx_does_not_pick_up_proxies_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTP_PROXY", NOBODY)
     monkeypatch.setenv("ALL_PROXY", NOBODY)
     way = Connection("http://peer")
