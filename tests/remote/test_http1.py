@@ -34,7 +34,7 @@ ANSWERS = {
 
 
 @pytest.mark.parametrize(("answer", "connections"), ANSWERS.values(), ids=ANSWERS)
-async def test_calls_in_a_row_share_a_connection_if_the_answer_allows_it(
+async def test_calls_reuse_the_connection_if_the_response_allows_it(
     answer: bytes, connections: int
 ) -> None:
     async with serving(server := Server(answer)) as way:
@@ -53,7 +53,7 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("answer", BROKEN.values(), ids=BROKEN)
-async def test_an_answer_that_is_not_whole_is_an_error(answer: bytes) -> None:
+async def test_incomplete_response_is_an_error(answer: bytes) -> None:
     async with serving(Server(answer)) as way:
         with pytest.raises(UnavailableError):
             await way.call("POST", "/x", b"{}")
@@ -75,7 +75,7 @@ class Flood:
 
 
 @pytest.mark.parametrize("sign", [b"x", b"\r\n y: z"])
-async def test_a_head_without_end_is_cut_off(sign: bytes) -> None:
+async def test_endless_response_head_is_cut_off(sign: bytes) -> None:
     async with serving(flood := Flood(b"X: ", sign * 1000)) as way:
         with pytest.raises(UnavailableError):
             await way.call("GET", "/")
@@ -114,7 +114,7 @@ async def test_line_breaks_in_a_header_are_rejected() -> None:
 
 
 @pytest.mark.parametrize("size", [1, MIB], ids=["slow", "more than it takes"])
-async def test_a_body_may_be_sent_piece_by_piece_and_is_not_when_it_is_refused(size: int) -> None:
+async def test_streamed_request_body_stops_when_the_server_rejects_it(size: int) -> None:
     got = bytearray()
 
     async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -138,7 +138,7 @@ async def test_a_body_may_be_sent_piece_by_piece_and_is_not_when_it_is_refused(s
     assert next(numbers, None)
 
 
-async def test_an_answer_without_a_length_is_not_whole_because_we_hang_up() -> None:
+async def test_local_close_does_not_complete_a_response_without_a_length() -> None:
     server = sending(b"HTTP/1.1 200 OK\r\n\r\nhalf")
     async with serving(server) as way, way.exchange(ASK) as answer:
         assert await anext(answer.pieces) == b"half"
@@ -147,7 +147,7 @@ async def test_an_answer_without_a_length_is_not_whole_because_we_hang_up() -> N
             await anext(answer.pieces)
 
 
-def test_a_peer_that_hangs_up_in_the_middle_of_a_body_is_told_once(caplog):
+def test_reset_during_an_upload_raises_one_error_and_logs_nothing(caplog):
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
         def hang_up() -> None:
@@ -174,7 +174,7 @@ def test_a_peer_that_hangs_up_in_the_middle_of_a_body_is_told_once(caplog):
     assert caplog.records == []
 
 
-def test_a_connection_ends_once():
+def test_abort_after_close_raises_no_error():
     near, far = socket.socketpair()
     errors = []
 
@@ -222,14 +222,14 @@ async def read(way: Connection) -> list[bytes]:
 
 
 @pytest.mark.parametrize("cut", [1, 100, MIB - 1, MIB, MIB + 1, len(BODY) - 1, len(BODY)])
-async def test_a_long_body_comes_whole_and_the_next_answer_after_it(cut: int) -> None:
+async def test_long_body_and_the_following_response_arrive_intact(cut: int) -> None:
     async with serving(sending(HEAD + BODY[:cut], BODY[cut:], pause=0.01)) as way:
         pieces = await read(way)
         assert b"".join(pieces) == BODY
         assert await way.call("GET", "/y") == b"{}"
 
 
-async def test_what_comes_slowly_is_passed_on_before_there_is_much_of_it() -> None:
+async def test_slow_body_is_delivered_without_waiting_for_a_full_buffer() -> None:
     parts = [BODY[at : at + 50 * KIB] for at in range(0, 500 * KIB, 50 * KIB)]
     async with (
         serving(sending(HEAD, *parts, pause=2 * GATHER_S)) as way,
@@ -257,7 +257,7 @@ async def test_what_came_before_a_connection_broke_is_kept() -> None:
     assert got == BODY[: 2 * MIB + 7]
 
 
-async def test_what_follows_a_long_body_is_never_taken_for_the_next_answer() -> None:
+async def test_bytes_after_a_long_body_are_not_used_as_the_next_response() -> None:
     async with serving(sending(HEAD + BODY + OK)) as way:
         assert b"".join(await read(way)) == BODY
         await asyncio.sleep(0.05)
@@ -265,7 +265,7 @@ async def test_what_follows_a_long_body_is_never_taken_for_the_next_answer() -> 
         assert b"".join(await read(way)) == BODY
 
 
-async def test_a_connection_is_used_again_though_nobody_read_the_last_answer() -> None:
+async def test_connection_is_reused_although_the_last_response_was_not_read() -> None:
     head = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % (100 + MIB)
     async with serving(sending(head + bytes(100), bytes(MIB), pause=0.05)) as way:
         async with way.exchange(ASK) as answer:
