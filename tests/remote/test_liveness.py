@@ -110,7 +110,7 @@ async def test_expect_continue_is_dropped_if_a_proxy_rejects_it() -> None:
     assert [b"expect" in head for heads in server.seen for head in heads] == [True, False, False]
 
 
-async def test_a_server_that_takes_connections_and_never_answers_is_told_soon() -> None:
+async def test_server_that_accepts_but_never_responds_is_detected_quickly() -> None:
     async with watched(lambda reader, _: reader.read()) as way, asyncio.timeout(3):
         with pytest.raises(SilentError):
             await way.call("POST", "/", b"{}", deadline_s=600)
@@ -136,7 +136,7 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
         assert answer.status == 200
 
 
-async def test_no_connection_outlives_a_sleep_of_the_machine() -> None:
+async def test_connections_are_dropped_after_a_system_suspend() -> None:
     async with watched(
         server := Signing(get=STREAM % b""), LivenessTimeouts(), clock := Clock()
     ) as way:
