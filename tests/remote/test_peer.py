@@ -139,7 +139,7 @@ def test_chunks_are_handed_over_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch)
     assert peer.last.headers["Content-Type"] == IDS_TYPE
 
 
-def test_what_the_peer_does_not_send_is_missing_whether_it_says_so_or_not() -> None:
+def test_chunks_that_the_peer_omits_are_reported_as_missing() -> None:
     here, gone, forgotten = (chunk_id(data) for data in (b"here", b"gone", b"forgotten"))
     frames = (EMPTY_HEADER, chunk_frame(b"here"), encode(Kind.MISSING, gone), EMPTY_END)
     _, missing = fetch(Peer(*frames), here, gone, forgotten)
@@ -162,7 +162,7 @@ def test_chunks_that_break_the_protocol_are_refused(frames: tuple[bytes, ...]) -
         fetch(Peer(*frames), chunk_id(b"asked"))
 
 
-async def test_events_are_told_one_by_one_and_unknown_ones_skipped() -> None:
+async def test_events_are_yielded_in_order_and_unknown_events_are_skipped() -> None:
     told = {"hello": Hello(5, 6, "00", 7, "1"), "root": RootMoved("01", 8)}
     told["heartbeat"] = Heartbeat(ClockTold(1, 2, 5))
     peer, due = Peer(event("weather", {"sun": True}), *map(event, told, told.values())), []
@@ -184,7 +184,7 @@ async def test_events_are_told_one_by_one_and_unknown_ones_skipped() -> None:
     ids=["clock", "token", "join"],
 )
 @pytest.mark.parametrize("answer", [b"", b"[]", b'{"t0":"x"}', b"\xff", b"[" * 5000])
-def test_an_answer_of_another_shape_is_refused(
+def test_malformed_response_is_rejected(
     ask: Callable[[PeerClient], object], answer: bytes
 ) -> None:
     with pytest.raises(BadRequestError):
@@ -205,7 +205,7 @@ def test_an_answer_of_another_shape_is_refused(
     ],
     ids=["token", "wake", "leave"],
 )
-def test_a_small_call_says_who_asks_and_returns_the_answer_or_the_refusal(
+def test_small_call_sends_its_body_and_returns_the_result_or_raises(
     ask: Callable[[PeerClient], Any], question: object, answer: object, result: object
 ) -> None:
     peer = Peer(msgspec.json.encode(answer))
@@ -231,7 +231,7 @@ def test_a_compressed_page_is_read_as_if_it_were_not() -> None:
 
 
 @pytest.mark.parametrize("encoding", ["gzip", "br", pytest.param("x" * 9000, id="long")])
-def test_a_compression_nobody_asked_for_is_refused(encoding: str) -> None:
+def test_unrequested_content_encoding_is_rejected(encoding: str) -> None:
     with pytest.raises(BadRequestError, match="was not requested"):
         Peer(gzip.compress(HEADER + END), encoding=encoding).page()
 
