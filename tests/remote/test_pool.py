@@ -13,7 +13,7 @@ from tests.remote.servers import OK, Server, listening, serving
 from tests.support.loops import until
 
 
-async def test_no_more_exchanges_at_a_time_than_allowed() -> None:
+async def test_concurrent_requests_are_limited_to_the_pool_size() -> None:
     now = most = 0
 
     async def slow(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -31,7 +31,7 @@ async def test_no_more_exchanges_at_a_time_than_allowed() -> None:
     assert most == 2
 
 
-async def test_an_exchange_that_is_given_up_or_stays_silent_leaves_its_place_to_the_next() -> None:
+async def test_cancelled_or_timed_out_request_frees_its_pool_slot() -> None:
     async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if b"/silent" in await reader.readuntil(b"\r\n\r\n"):
             await reader.read()
@@ -46,7 +46,7 @@ async def test_an_exchange_that_is_given_up_or_stays_silent_leaves_its_place_to_
         assert await way.call("GET", "/") == b"{}"
 
 
-async def test_a_name_is_tried_at_all_its_addresses_and_other_schemes_are_not_spoken(
+async def test_all_addresses_are_tried_and_unknown_schemes_are_rejected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with listening(server := Server(OK)) as port:
@@ -81,7 +81,7 @@ async def test_idle_connections_are_kept_warm_and_not_used_once_the_peer_has_clo
     assert len(server.seen) == 2
 
 
-async def test_of_two_addresses_that_answer_at_once_one_connection_is_closed(
+async def test_losing_connection_of_an_address_race_is_closed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     both, lines = asyncio.Barrier(2), [Mock(), Mock()]
