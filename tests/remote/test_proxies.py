@@ -29,7 +29,7 @@ HTTP, HTTPS = "http://nas.example:6830", "https://nas.example"
         (HTTP, {"all_proxy": "socks5://s", "http_proxy": "http://p"}, "p"),
     ],
 )
-def test_variables_mean_what_they_mean_to_curl(
+def test_proxy_variables_are_interpreted_as_in_curl(
     address: str, environment: dict[str, str], host: str | None
 ) -> None:
     proxy = proxy_for(address, environment)
@@ -58,7 +58,7 @@ def test_no_proxy_variable_exempts_matching_hosts(host: str, spared: str, is_spa
 
 
 @pytest.mark.parametrize("host", ["localhost", "LOCALHOST", "127.0.0.1", "[::1]"])
-def test_no_proxy_is_asked_for_this_very_machine(host: str) -> None:
+def test_localhost_bypasses_the_proxy(host: str) -> None:
     assert proxy_for(f"http://{host}:6830", {"http_proxy": "http://p", "all_proxy": "x"}) is None
 
 
