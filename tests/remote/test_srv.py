@@ -36,13 +36,13 @@ def test_a_server_that_fails_or_knows_no_such_name_is_an_error_with_a_reason() -
         ("_a._tcp.b@[::1]", Service("_a._tcp.b", "::1")),
     ],
 )
-def test_a_service_is_named_like_its_records(text: str, service: Service) -> None:
+def test_srv_service_name_is_parsed(text: str, service: Service) -> None:
     assert parse_service(text) == service
 
 
 @pytest.mark.parametrize(
     "text", ["example.org", "_a._tcp", "_a._tcp.b@host", "_a._tcp.b@10.0.0.2:0", "_a._tcp.b c"]
 )
-def test_other_texts_name_no_service(text: str) -> None:
+def test_invalid_srv_service_name_is_rejected(text: str) -> None:
     with pytest.raises(BadRequestError):
         parse_service(text)
