@@ -33,7 +33,7 @@ def test_events_are_the_same_however_the_bytes_are_cut(cuts: list[int]) -> None:
 
 @settings(max_examples=40)
 @given(st.binary(max_size=300), st.integers(1, 50))
-def test_garbage_makes_events_or_a_refusal_and_nothing_else(data: bytes, limit: int) -> None:
+def test_arbitrary_bytes_yield_events_or_a_bad_request_error(data: bytes, limit: int) -> None:
     decoder = EventDecoder(limit)
     try:
         events = decoder.feed(data)
@@ -48,7 +48,7 @@ def test_garbage_makes_events_or_a_refusal_and_nothing_else(data: bytes, limit: 
     ids=["endless line", "endless event", "long unknown line"],
 )
 @pytest.mark.parametrize("step", [7, 1000])
-def test_memory_does_not_depend_on_the_sender(stream: bytes, step: int) -> None:
+def test_oversized_lines_and_events_are_rejected(stream: bytes, step: int) -> None:
     decoder = EventDecoder(limit=50)
 
     def feed() -> None:
@@ -59,7 +59,7 @@ def test_memory_does_not_depend_on_the_sender(stream: bytes, step: int) -> None:
         feed()
 
 
-def test_a_long_line_that_comes_byte_by_byte_costs_no_more_than_its_length() -> None:
+def test_long_line_fed_byte_by_byte_takes_linear_time() -> None:
     decoder = EventDecoder()
     began = time.thread_time()
     for _ in range(200_000):
