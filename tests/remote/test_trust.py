@@ -52,7 +52,7 @@ def shake_hands(server: ssl.SSLContext, trust: ssl.SSLContext, name: str) -> Non
 
 
 @pytest.mark.parametrize("name", ["a.example", "127.0.0.1", "::1"])
-def test_strict_programs_believe_the_authority_of_a_cluster(tmp_path: Path, name: str) -> None:
+def test_cluster_ca_passes_strict_verification(tmp_path: Path, name: str) -> None:
     node, file = member(tmp_path, OURS, name), tmp_path / "ca.pem"
     file.write_text(OURS.certificate)
     shake_hands(node, strict(file), name)
@@ -62,7 +62,7 @@ def test_strict_programs_believe_the_authority_of_a_cluster(tmp_path: Path, name
     shake_hands(node, load_trust(file), "b.example")
 
 
-def test_an_authority_that_does_not_say_what_its_key_is_for_still_works_here(
+def test_ca_without_key_usage_is_still_accepted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ours = certificates.Authority(tmp_path, "ours")
@@ -132,7 +132,7 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
     assert isinstance(caught.value, UnavailableError)
 
 
-async def test_no_second_authority_hides_behind_the_fingerprint_of_the_first(
+async def test_second_ca_cannot_hide_behind_the_fingerprint_of_the_first(
     tmp_path: Path,
 ) -> None:
     async def ask(shown: CertificateAuthority, told: str) -> str | None:
@@ -148,7 +148,7 @@ async def test_no_second_authority_hides_behind_the_fingerprint_of_the_first(
     assert await ask(FOREIGN, first.certificate + FOREIGN.certificate) is None
 
 
-async def test_a_certificate_that_is_not_trusted_is_told_though_another_address_is_dead(
+async def test_untrusted_certificate_is_reported_although_another_address_is_down(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def both(_: str, port: int) -> list[object]:
@@ -179,7 +179,7 @@ def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerifica
         (26, "cannot be verified: words of a library"),
     ],
 )
-def test_each_fault_of_a_certificate_has_its_own_words(code: int, words: str) -> None:
+def test_each_certificate_error_has_its_own_message(code: int, words: str) -> None:
     error = OSError("connection failed")
     error.__cause__ = refusal(code)
     told = tls_error("https://peer", error)
@@ -187,7 +187,7 @@ def test_each_fault_of_a_certificate_has_its_own_words(code: int, words: str) ->
         raise told
 
 
-def test_a_failed_handshake_names_what_the_library_says_and_other_errors_are_left_alone() -> None:
+def test_handshake_error_includes_the_ssl_reason_and_others_are_ignored() -> None:
     error = ssl.SSLError(1, "[SSL: NO_SHARED_CIPHER] no shared cipher")
     error.reason = "NO_SHARED_CIPHER"
     told = tls_error("https://peer", error)
