@@ -165,7 +165,7 @@ def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Pa
     ],
     ids=lambda one: one[:40] if isinstance(one, str) else "",
 )
-def test_a_bad_file_is_refused_by_its_name_and_the_key(
+def test_invalid_config_file_error_names_the_file_and_the_key(
     tmp_path: Path, text: str, words: list[str]
 ) -> None:
     message = refusal(config=written(tmp_path, text))
@@ -173,7 +173,7 @@ def test_a_bad_file_is_refused_by_its_name_and_the_key(
         assert word in message
 
 
-def test_settings_that_windows_saved_are_read(tmp_path: Path) -> None:
+def test_config_with_a_bom_and_crlf_is_read(tmp_path: Path) -> None:
     file = tmp_path / "node.toml"
     file.write_bytes("# caf\u00e9\r\n[server]\r\nport = 1001\r\n".encode("utf-8-sig"))
     assert load({"config": str(file)}, {}).port == 1001
@@ -281,7 +281,7 @@ def test_auth_may_be_disabled_on_loopback_but_not_behind_a_proxy(host: str) -> N
     "host",
     ["0.0.0.0", "::", "10.0.0.1", "example.org", "127.1", "localhost.example", "128.0.0.1"],  # noqa: S104  # refused
 )
-def test_auth_may_not_be_disabled_where_others_reach(host: str) -> None:
+def test_auth_cannot_be_disabled_on_a_non_loopback_host(host: str) -> None:
     assert "auth is disabled" in refusal(auth="no", host=host)
 
 
@@ -334,7 +334,7 @@ def test_a_url_has_one_normal_form(text: str, url: str) -> None:
         *("http://a\n.example", "http://a?x=1", "http://a#x", "http://a<b"),
     ],
 )
-def test_what_is_no_url_of_a_node_is_refused(text: str) -> None:
+def test_invalid_node_url_is_rejected(text: str) -> None:
     for name in ("advertise_url", "peers", "join"):
         assert f"--{name.replace('_', '-')}" in refusal(**{name: text})
 
@@ -363,7 +363,7 @@ def test_a_secret_of_the_wrong_type_is_not_repeated(tmp_path: Path, text: str) -
     assert refusal(config=written(tmp_path, text)).endswith("must be a string")
 
 
-def test_a_secret_may_stand_in_a_file(tmp_path: Path) -> None:
+def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
     file = tmp_path / "secret"
     joining = {"AEORSYNC_JOIN_TOKEN_FILE": str(file)}
     assert "AEORSYNC_JOIN_TOKEN_FILE" in refusal(joining, join="http://a:1")
@@ -432,19 +432,19 @@ def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
         ("12", "there is no number '12'"),
     ],
 )
-def test_a_number_that_cannot_be_meant_is_refused_by_name(text: str, reason: str) -> None:
+def test_invalid_failure_detector_setting_is_rejected_by_name(text: str, reason: str) -> None:
     message = refusal({"AEORSYNC_FAILURE_DETECTOR": text})
     assert message.startswith("AEORSYNC_FAILURE_DETECTOR")
     assert reason in message
 
 
-def test_debugging_is_asked_for_by_its_variable() -> None:
+def test_debug_variable_enables_debugging() -> None:
     assert debugging({"AEORSYNC_DEBUG": "1"})
     assert not debugging({"AEORSYNC_DEBUG": "0"})
     assert not debugging({})
 
 
-def test_origins_are_those_of_browsers() -> None:
+def test_cors_origins_are_normalized_and_deduplicated() -> None:
     origins = "https://App.example, http://localhost:3000,https://app.example"
     settings = told({"AEORSYNC_CORS_ORIGINS": origins})
     assert settings.cors_origins == ("https://app.example", "http://localhost:3000")
