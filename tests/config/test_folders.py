@@ -71,7 +71,7 @@ def test_every_table_is_a_folder(tmp_path: Path) -> None:
     )
 
 
-def test_a_node_and_folders_each_leave_the_others_part_of_a_file_alone(tmp_path: Path) -> None:
+def test_node_settings_and_synced_folders_share_one_config_file(tmp_path: Path) -> None:
     assert load_settings({"config": str(written(tmp_path, TWO))}, {}).port == 6831
     assert load(written(tmp_path, "[server]\nport = 1\n")) == ()
 
@@ -104,7 +104,7 @@ def test_a_node_and_folders_each_leave_the_others_part_of_a_file_alone(tmp_path:
         ("[[sync]\n", "not TOML"),
     ],
 )
-def test_what_cannot_be_used_is_named(tmp_path: Path, text: str, words: str) -> None:
+def test_invalid_folder_config_error_names_the_setting(tmp_path: Path, text: str, words: str) -> None:
     with pytest.raises(StartupError) as caught:
         load(written(tmp_path, text))
     assert caught.value.exit_code == Exit.CONFIG
@@ -123,7 +123,7 @@ def test_a_password_in_a_remote_is_refused_and_not_shown() -> None:
     assert "secret" not in caught.value.message
 
 
-def test_the_file_is_the_one_given_else_that_of_the_person(tmp_path: Path) -> None:
+def test_config_path_comes_from_the_flag_the_variable_or_the_user_default(tmp_path: Path) -> None:
     environment = {"AEORSYNC_CONFIG": "/b.toml", "XDG_CONFIG_HOME": str(tmp_path)}
     assert find("/a.toml", environment) == Path("/a.toml")
     assert find(None, environment) == Path("/b.toml")
@@ -138,7 +138,7 @@ def listed(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:
     return add(file, folder)
 
 
-def test_a_folder_is_added_to_what_the_file_says(tmp_path: Path) -> None:
+def test_adding_a_folder_preserves_the_rest_of_the_file(tmp_path: Path) -> None:
     file = tmp_path / "new/aeorsync.toml"
     one = listed(file, '/home/a"b/ä notes', "http://nas:1/my%20notes/50%25 ", profile="default")
     assert load(file) == (one,)
@@ -166,7 +166,7 @@ def test_a_folder_whose_server_moved_gets_the_new_address(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("end", ["\n", "\r\n"])
 @pytest.mark.parametrize(("old", "new"), [("", '  profile = "new"\n'), ("profile='old'\n", "")])
-def test_of_an_entry_written_by_hand_only_address_and_profile_change(
+def test_updating_a_handwritten_entry_changes_only_address_and_profile(
     tmp_path: Path, old: str, new: str, end: str
 ) -> None:
     text = (
@@ -180,7 +180,7 @@ def test_of_an_entry_written_by_hand_only_address_and_profile_change(
     assert file.read_bytes().decode() == text.replace("NEW", new).replace("\n", end)
 
 
-def test_an_entry_whose_lines_are_not_found_stays_and_the_user_is_told_what_to_write(
+def test_uneditable_entry_is_kept_and_the_error_shows_what_to_write(
     tmp_path: Path,
 ) -> None:
     text = "sync = [{local = '/a', remote = 'http://nas:1/a'}]\n"
@@ -193,7 +193,7 @@ def test_an_entry_whose_lines_are_not_found_stays_and_the_user_is_told_what_to_w
 
 
 @pytest.mark.parametrize("name", ["仕事\u3000メモ", "my\xa0notes", "\U0001f469\u200d\U0001f52c"])
-def test_a_folder_may_have_the_blanks_and_joiners_of_its_language(
+def test_folder_name_may_contain_unicode_spaces_and_joiners(
     tmp_path: Path, name: str
 ) -> None:
     file = written(tmp_path, table(exclude=f'["{name}"]'))
@@ -209,7 +209,7 @@ def test_no_folder_is_added_that_would_make_the_file_unreadable(tmp_path: Path, 
     assert file.read_text() == table()
 
 
-def test_a_file_that_windows_saved_keeps_its_line_ends(tmp_path: Path) -> None:
+def test_config_file_keeps_its_crlf_line_endings(tmp_path: Path) -> None:
     file = written(tmp_path, table().replace("\n", "\r\n"))
     listed(file, "/b", "http://nas:1/b")
     assert file.read_bytes().count(b"\n") == file.read_bytes().count(b"\r\n")
