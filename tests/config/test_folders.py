@@ -104,7 +104,9 @@ def test_node_settings_and_synced_folders_share_one_config_file(tmp_path: Path) 
         ("[[sync]\n", "not TOML"),
     ],
 )
-def test_invalid_folder_config_error_names_the_setting(tmp_path: Path, text: str, words: str) -> None:
+def test_invalid_folder_config_error_names_the_setting(
+    tmp_path: Path, text: str, words: str
+) -> None:
     with pytest.raises(StartupError) as caught:
         load(written(tmp_path, text))
     assert caught.value.exit_code == Exit.CONFIG
@@ -193,9 +195,7 @@ def test_uneditable_entry_is_kept_and_the_error_shows_what_to_write(
 
 
 @pytest.mark.parametrize("name", ["仕事\u3000メモ", "my\xa0notes", "\U0001f469\u200d\U0001f52c"])
-def test_folder_name_may_contain_unicode_spaces_and_joiners(
-    tmp_path: Path, name: str
-) -> None:
+def test_folder_name_may_contain_unicode_spaces_and_joiners(tmp_path: Path, name: str) -> None:
     file = written(tmp_path, table(exclude=f'["{name}"]'))
     one = listed(file, f"/{name}", f"http://nas:1/{name}")
     assert load(file)[1] == one

@@ -25,7 +25,7 @@ def test_flags_win_over_the_environment() -> None:
     ("url", "key", "origin"),
     [("node:6830", None, "--url"), (None, "a\nb", "--key"), (None, "schlüssel", "--key")],
 )
-def test_what_cannot_be_used_is_refused_by_its_origin(
+def test_invalid_url_or_key_error_names_its_source(
     url: str | None, key: str | None, origin: str
 ) -> None:
     with pytest.raises(StartupError, match=origin) as refusal:
@@ -76,7 +76,7 @@ def test_a_stored_key_goes_to_no_other_server(tmp_path: Path) -> None:
         target("http://evil:1", None, home(tmp_path), profile="default")
 
 
-def test_a_profile_that_is_not_there_is_refused_and_the_known_ones_are_named(
+def test_unknown_profile_error_lists_the_known_profiles(
     tmp_path: Path,
 ) -> None:
     with pytest.raises(StartupError, match="aeorsync login"):
@@ -109,7 +109,7 @@ def test_a_malformed_profiles_file_is_rejected_without_quoting_it(tmp_path: Path
     assert "secret" not in str(refusal.value)
 
 
-def test_a_key_that_is_forgotten_does_not_stay_behind_a_link(tmp_path: Path) -> None:
+def test_removed_key_is_also_removed_from_a_symlinked_profiles_file(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "secret")
     link = tmp_path / "aeorsync/profiles.json"
     link.symlink_to(link.rename(tmp_path / "dotfile"))
@@ -117,7 +117,7 @@ def test_a_key_that_is_forgotten_does_not_stay_behind_a_link(tmp_path: Path) -> 
     assert "secret" not in (tmp_path / "dotfile").read_text()
 
 
-def test_profiles_are_forgotten_one_by_one_and_their_names_are_plain(tmp_path: Path) -> None:
+def test_profiles_are_removed_individually_and_names_are_validated(tmp_path: Path) -> None:
     stored(tmp_path, "a", "http://a:1", "k")
     stored(tmp_path, "b", "http://b:1", None)
     profiles = Profiles.find(home(tmp_path))
@@ -138,7 +138,7 @@ def test_a_user_without_a_home_folder_has_no_profiles() -> None:
         Profiles.find({}).save(Profile("a", "http://a:1", "k"))
 
 
-def test_a_home_that_is_relative_does_not_count(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_relative_xdg_directories_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", "/h")
     given = {"XDG_CONFIG_HOME": "rel", "XDG_STATE_HOME": "rel"}
     assert folders.find(None, given) == Path("/h/.config/aeorsync/aeorsync.toml")

@@ -176,7 +176,9 @@ async def test_key_is_not_sent_to_another_origin() -> None:
     assert await way.call("GET", "https://peer/x") == b"{}"
 
 
-def test_httpx_does_not_pick_up_proxies_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_httpx_does_not_pick_up_proxies_from_the_environment(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("HTTP_PROXY", NOBODY)
     monkeypatch.setenv("ALL_PROXY", NOBODY)
     way = Connection("http://peer")

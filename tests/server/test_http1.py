@@ -131,7 +131,9 @@ async def test_pipelined_requests_are_limited_and_answered_in_order(
     assert site.seen == [(f"/{at}", b"") for at in range(served)]
 
 
-async def test_broken_body_is_reported_to_the_handler_without_a_second_response(site: Site) -> None:
+async def test_broken_body_is_reported_to_the_handler_without_a_second_response(
+    site: Site,
+) -> None:
     assert await site.hear(GET % 1 + CHUNKED + b"1\r\na\r\nzz\r\n") == [200, 499]
     assert site.seen == [("/1", b""), ("/body", None)]
     assert await site.hear(CHUNKED.replace(b"/body", b"/early"), b"zz\r\n") == [499]

@@ -53,7 +53,9 @@ def named(monkeypatch: pytest.MonkeyPatch, *places: tuple[socket.AddressFamily, 
     return cast("Settings", Host())
 
 
-def test_all_addresses_of_a_host_name_listen_on_the_same_port(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_addresses_of_a_host_name_listen_on_the_same_port(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     listeners = listen(named(monkeypatch, V6, V4, V4))
     try:
         names = [listener.getsockname()[:2] for listener in listeners]

@@ -31,7 +31,9 @@ def test_accept_encoding_header_round_trips(encoding: Encoding) -> None:
         ("br", Encoding.NONE),
     ],
 )
-def test_accept_encoding_of_other_clients_is_parsed(header: str | None, encoding: Encoding) -> None:
+def test_accept_encoding_of_other_clients_is_parsed(
+    header: str | None, encoding: Encoding
+) -> None:
     assert accepted(header) is encoding
 
 
