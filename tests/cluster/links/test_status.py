@@ -132,8 +132,8 @@ def run(loop: Loop, work: Coroutine[Any, Any, None]) -> None:
 
 @pytest.mark.parametrize("stops_monotonic_clock", [False, True])
 def test_resuming_from_suspend_does_not_mark_peers_as_suspected(
-    stops_monotonic_clock: bool,
-) -> None:  # noqa: FBT001
+    stops_monotonic_clock: bool,  # noqa: FBT001
+) -> None:
     loop = Loop()
 
     async def main() -> None:
