@@ -95,7 +95,7 @@ def test_service_inherits_proxy_and_ca_variables_and_keeps_the_password_secret(
         assert f"SSL_CERT_FILE={authority}\n" in secret.read_text()
         if manager == "cron":  # as after a boot
             laptop.end()
-            wait_until(lambda: b"has ended" in status(laptop))
+            wait_until(lambda: b"has exited" in status(laptop))
             line = (laptop.home / "crontab").read_text().removeprefix("@reboot ").strip()
             home = {"HOME": str(laptop.home)}
             subprocess.run(["/bin/sh", "-c", f"{line} &"], env=home, check=True)

@@ -56,7 +56,7 @@ def test_node_with_search_disabled_is_reported_as_unanswered(tmp_path: Path) -> 
         assert "does not search" in silent["reason"]
         guest = a.post("/auth/keys", rules=[{"/**": "-r--l---"}, {"/x": "--------"}])["key"]
         [silent] = find(a, "word", guest, nodes="all")["unanswered"]
-        assert (silent["name"], silent["reason"]) == (None, "it did not answer")
+        assert (silent["name"], silent["reason"]) == (None, "it did not respond")
 
 
 def test_index_survives_a_restart_and_is_removed_when_search_is_disabled(tmp_path: Path) -> None:
