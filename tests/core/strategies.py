@@ -24,7 +24,7 @@ def version(  # noqa: PLR0913
     kind: Kind = Kind.FILE,
     node: int = 0,
 ) -> Version:
-    """A version with everything that does not matter filled in."""
+    """Build a version with defaults for all irrelevant fields."""
     name = content_hash(body)
     refs = name + len(body).to_bytes(8) if body and kind == Kind.FILE else b""
     content = NO_CONTENT if kind == Kind.DIRECTORY else Content(name, len(body), 0, refs)

@@ -1,4 +1,4 @@
-"""The formulas of the wire, by their published vectors."""
+"""The protocol's hash formulas, checked against their published test vectors."""
 
 import pytest
 

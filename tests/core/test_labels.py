@@ -1,4 +1,4 @@
-"""Names are short and printable, and nodes of one name are told apart."""
+"""Node names are short and printable, and duplicate names are disambiguated."""
 
 import pytest
 
@@ -25,6 +25,6 @@ def test_nodes_of_one_name_are_told_apart_and_the_first_keeps_it() -> None:
         21111: "a-1111",
         5: "b",
     }
-    # However somebody calls a node, no two are shown alike.
+    # Display names are unique, whatever names users choose.
     shown = unique_names([(1, "a"), (2, "a-2"), (72, "a"), (92, "a-72"), (992, "a")])
     assert len(set(shown.values())) == len(shown)

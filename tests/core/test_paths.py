@@ -22,17 +22,17 @@ ALLOWED = [
 ]
 SYSTEM_SPELLINGS = [
     *(".aeordb-system", ".AeorDB-System", ".AEORDB-SYSTEM"),
-    # What some systems cut off.
+    # Characters that some systems strip.
     *(f".aeordb-system{end}" for end in (".", ". . ", "\u00a0", "\\x", "\uff0fx")),
     *(f".aeordb-system{stream}" for stream in ("::$DATA", ":x", ".::$INDEX_ALLOCATION")),
-    # Characters that nobody sees.
+    # Invisible characters.
     *(".aeor\u200ddb-system", ".aeor\u200cdb-system", "\ufeff.aeordb-system"),
     *(".aeordb\u00ad-system", ".aeordb-\u034fsystem"),
     *(f".aeordb-system{end}" for end in "\ufe0f\u202e\U000e0100"),
     # Characters that stand for others.
     *(".aeordb-\u017fystem", "\uff0e\uff41eordb-system", "\u2024aeordb-system"),
     *(".aeordb\uff0dsystem", ".\U0001d41aeordb-system"),
-    # Escapes of URLs.
+    # URL escapes.
     *("%2eaeordb-system", "%252Eaeordb-system", "%25252Eaeordb-system", ".aeordb%2Dsystem"),
     *(
         ".aeordb-system%2Fkeys",
@@ -91,7 +91,7 @@ def test_no_spelling_of_the_system_namespace_exists_and_a_peer_may_only_use_the_
 
 @given(st.text(max_size=40) | st.text(st.sampled_from("/./.aA%2eé b~\x7f"), max_size=12))
 def test_fast_and_slow_parsing_paths_agree(text: str) -> None:
-    # A leading slash too many forbids the short way without changing the meaning.
+    # An extra leading slash disables the fast path without changing the meaning.
     path = outcome(text)
     assert path == outcome("/" + text) == outcome("//" + text)
     if isinstance(path, str):

@@ -55,7 +55,7 @@ def decisions() -> list[tuple[State | None, State | None, State | None, Policy, 
 def after(
     decision: Decision, agreed: State | None, local: State | None, remote: State | None
 ) -> tuple[State | None, State | None, State | None]:
-    """What is agreed, here and there, once it was done."""
+    """Return the synced, local and remote states after the action."""
     return {
         Verb.DOWNLOAD: (remote, remote, remote),
         Verb.UPLOAD: (local, local, local),

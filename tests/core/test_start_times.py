@@ -1,4 +1,4 @@
-"""Times from which on files are exchanged, as people and nodes write them."""
+"""Parsing and formatting of sync start times."""
 
 import pytest
 

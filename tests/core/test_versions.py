@@ -1,4 +1,4 @@
-"""Entries off the wire are checked against every rule before anybody believes them."""
+"""Entries received from the network are validated against every rule."""
 
 from random import Random
 

@@ -1,4 +1,4 @@
-"""Where a node may write, as the filters that links know."""
+"""The paths that a node may write, expressed as peer connection filters."""
 
 from itertools import product
 from random import Random

@@ -1,4 +1,4 @@
-"""Whatever chain of keys is made, none is wider than the one it was made with, or lives longer."""
+"""A delegated key never has more access or a longer lifetime than the key that created it."""
 
 from random import Random
 from uuid import UUID

@@ -22,7 +22,7 @@ def token(n: int) -> RefreshToken:
 
 
 def chain_of(*numbers: int, at: int = NOW) -> LoginSession:
-    """The chain in which the tokens of these numbers were given, one for the other."""
+    """Build a session that issued the tokens with these numbers in sequence."""
     chain = refresh_tokens.begin_session(token(numbers[0]), KEY, at, at + YEAR)
     for old, new in itertools.pairwise(numbers):
         chain = refresh_tokens.rotate(chain, token(old), token(new), at, at + YEAR)
@@ -93,7 +93,7 @@ def test_after_another_secret_the_one_that_was_given_first_is_a_used_one() -> No
     later = NOW + 59_000
     chain = refresh_tokens.rotate(chain_of(1, 2), token(1), token(3), later, NOW + YEAR)
     assert token_status(chain, token(2), NOW) is REUSED
-    # To use the one before again gives it no more time.
+    # Reusing the previous token does not extend its grace period.
     assert token_status(chain, token(1), NOW + 60_000) is GOOD
     assert token_status(chain, token(1), NOW + 60_001) is REUSED
     assert token_status(chain, token(3), NOW + LIFE_MS) is GOOD

@@ -1,4 +1,4 @@
-"""Only tokens this key signed for us, in this one form and in their time, are accepted."""
+"""A token is accepted only if this key signed it, its format is exact and it has not expired."""
 
 import base64
 import json

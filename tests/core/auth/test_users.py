@@ -1,4 +1,4 @@
-"""Users: names that can be told apart, and what holds when two nodes change one at once."""
+"""User records: name validation, and merging concurrent changes from two nodes."""
 
 from uuid import UUID
 

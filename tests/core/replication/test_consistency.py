@@ -1,4 +1,4 @@
-"""How many nodes are enough."""
+"""How many nodes must acknowledge a write at each consistency level."""
 
 from itertools import combinations, product
 

@@ -1,4 +1,4 @@
-"""Cursors: what is printed is read back, and nothing else is read at all."""
+"""Cursors round-trip through their text form, and all other text is rejected."""
 
 import re
 from itertools import product

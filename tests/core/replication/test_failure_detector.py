@@ -24,7 +24,7 @@ def live(
     jitter_s: float = 0.0,
     now: float = 0.0,
 ) -> float:
-    """Hear a node every second, give or take, and look; return when it was heard last."""
+    """Simulate a heartbeat about every second and return the time of the last one."""
     look, last = now + 0.5, now
     for beat in range(int(now) + 1, int(until)):
         heard = beat + random.uniform(-jitter_s, jitter_s)

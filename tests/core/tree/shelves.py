@@ -29,6 +29,6 @@ class Shelf:
 
 
 def differences(ours: dict, theirs: dict) -> list[tuple]:
-    """What a plain comparison of two maps tells."""
+    """Return the differences between two maps by direct comparison."""
     rows = [(key, ours.get(key), theirs.get(key)) for key in sorted(ours.keys() | theirs.keys())]
     return [row for row in rows if row[1] != row[2]]

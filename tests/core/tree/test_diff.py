@@ -17,7 +17,7 @@ KEYS = [b"k%04d" % number for number in range(3000)]
 
 
 def descend(ours: dict, theirs: dict, limit: int = 10_000) -> list[list[bytes]]:
-    """Check that a descent tells what a plain comparison tells; returns what it asked for."""
+    """Check a descent against a direct comparison and return what it requested."""
     shelf, exchanges = Shelf(), []
     tree, descent = LocalTree(shelf.grow(ours), shelf.read), Descent(shelf.grow(theirs))
     found = list(descent.begin(tree))
@@ -105,7 +105,7 @@ def test_missing_node_skips_only_its_subtree() -> None:
     assert len(found) == 2_000 - lost.count
 
 
-# Lies
+# Dishonest peers
 
 INNER = [key for key in KEYS[:999] if not is_boundary(0, key)]
 EDGES = [key for key in KEYS[:999] if is_boundary(0, key)]
