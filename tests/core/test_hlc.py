@@ -31,6 +31,6 @@ def test_thirty_seconds_ahead_is_accepted_and_one_millisecond_more_is_not() -> N
     assert hlc.is_too_far_ahead(hlc.make_stamp(NOW + 30_001), NOW)
 
 
-def test_what_follows_an_observed_stamp_is_later_than_it_and_than_the_last() -> None:
+def test_next_stamp_is_later_than_both_the_observed_and_the_last_stamp() -> None:
     for last, remote in permutations([hlc.make_stamp(NOW + 5), hlc.make_stamp(NOW + 9, 2)]):
         assert hlc.next_stamp(hlc.observe(last, remote), NOW) == hlc.make_stamp(NOW + 9, 3)
