@@ -19,7 +19,7 @@ def test_a_name_is_one_short_line(text: str, *, is_good: bool) -> None:
     assert is_label(text) == is_good
 
 
-def test_nodes_of_one_name_are_told_apart_and_the_first_keeps_it() -> None:
+def test_duplicate_node_names_get_a_suffix_except_for_the_first_node() -> None:
     assert unique_names([(11111, "a"), (21111, "a"), (5, "b")]) == {
         11111: "a",
         21111: "a-1111",
