@@ -173,7 +173,7 @@ TABLE = {
 
 
 @pytest.mark.parametrize(("a", "b", "expected"), TABLE.values(), ids=TABLE)
-def test_the_table(a: Version, b: Version, expected: tuple[int, str | None]) -> None:
+def test_winner_and_conflict_type_match_the_documented_table(a: Version, b: Version, expected: tuple[int, str | None]) -> None:
     for one, other in ((a, b), (b, a)):
         sight = visible_versions(join(entry(one), entry(other)))
         assert (sight.winner.incarnation, sight.conflict_type) == expected
@@ -186,7 +186,7 @@ def test_writes_from_one_old_base_through_one_node_do_not_hide_each_other() -> N
     assert len(join(join(base, first), second).versions) == 2
 
 
-def test_a_resolution_settles_it_for_everybody() -> None:
+def test_resolution_supersedes_all_conflicting_versions() -> None:
     torn = join(entry(version(1, 1, body=X)), entry(version(2, 1, body=Y)))
     resolved = entry(version(3, 1, body=Y, vector=torn.context))
     assert join(torn, resolved) == resolved
