@@ -48,7 +48,7 @@ def test_media_types_without_a_mode_are_unchanged(other: str) -> None:
         ("a", "b;mode=644", "a;mode=644", "a;mode=644"),
     ],
 )
-def test_only_an_exact_mode_opens_a_file_and_the_mark_of_that_stays(
+def test_only_an_exact_mode_can_widen_permissions(
     written: str, previous: str, kept: str, exact: str
 ) -> None:
     assert modes.inherit(written, previous) == kept
