@@ -49,14 +49,14 @@ def test_root_policy_applies_to_all_paths() -> None:
     assert known.at(TreePath("/a/b")).conflicts == "newest"
 
 
-def test_a_folder_may_be_kept_on_some_nodes_and_one_inside_on_all_again() -> None:
+def test_subfolder_can_override_the_copies_and_zones_of_its_parent() -> None:
     known = table(a={"copies": 2, "zones": ("attic",)}, a_b={"copies": "all"}, a_b_c={"zones": ()})
     found = [known.at(path) for path in ("/", "/a/x", "/a/b", "/a/b/c")]
     assert [(one.copies, one.zones) for one in found[1:3]] == [(2, ("attic",)), (None, ("attic",))]
     assert [one.is_placed for one in found] == [False, True, True, False]
 
 
-def test_a_table_tells_whether_any_folder_is_kept_on_some_nodes_only() -> None:
+def test_policy_table_reports_whether_any_folder_has_limited_placement() -> None:
     said = ({"copies": 2}, {"zones": ("attic",)}, {"copies": "all", "zones": (), "writers": (7,)})
     assert [table(a=one).has_copies for one in said] == [True, True, False]
     assert not PolicyTable().has_copies
