@@ -98,7 +98,7 @@ def test_equal_contents_are_never_in_conflict() -> None:
         assert not (is_same(local, remote) and is_clash), (agreed, local, remote)
 
 
-def test_only_what_is_as_agreed_is_deleted() -> None:
+def test_only_files_unchanged_since_the_last_sync_are_deleted() -> None:
     for agreed, local, remote, _, decision in decisions():
         if decision.verb is Verb.DELETE_LOCAL:
             assert (remote, is_same(local, agreed)) == (None, True), (agreed, local)
@@ -162,7 +162,7 @@ TOUCHED = State(Kind.FILE, b"old", mtime_ns=9)
         (OLD, OLD, FOLDER, Decision(Verb.DOWNLOAD)),
     ],
 )
-def test_the_table(
+def test_decisions_match_the_expected_table(
     agreed: State | None, local: State | None, remote: State | None, expected: Decision
 ) -> None:
     assert reconcile(agreed, local, remote, EVERYTHING) == expected
