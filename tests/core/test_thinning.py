@@ -19,7 +19,7 @@ def left(spans: set[Span], now_ms: int = NOW, keep_ms: int = KEEP_MS) -> set[Spa
     return spans - removable_versions(spans, now_ms, keep_ms)
 
 
-def test_all_of_the_last_hour_stay() -> None:
+def test_all_versions_from_the_last_hour_are_kept() -> None:
     spans = saved_every(1_000, HOUR_MS - 1_000)
     assert left(spans) == spans
 
@@ -62,6 +62,6 @@ def test_thinning_often_keeps_the_same_as_thinning_once(spans, times) -> None:
 
 @settings(max_examples=30)
 @given(histories)
-def test_of_each_day_that_had_a_version_one_stays(spans) -> None:
+def test_at_least_one_version_per_day_is_kept(spans) -> None:
     days = {span.written // DAY_MS for span in spans if NOW - span.replaced < KEEP_MS}
     assert {span.written // DAY_MS for span in left(spans)} == days
