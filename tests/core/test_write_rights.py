@@ -67,7 +67,7 @@ def test_without_writers_there_is_no_filter() -> None:
     assert writable_filter(table(_=(8,)), 7) == NOTHING
 
 
-def test_what_is_too_deep_or_too_much_is_refused_and_stays_closed() -> None:
+def test_too_deep_or_too_many_writer_policies_are_rejected_and_fail_closed() -> None:
     deep = table(a=(8,), a_b=(), a_b_c=(8,), a_b_c_d=())
     with pytest.raises(BadRequestError, match="/a/b/c/d"):
         check_writer_policies(deep)
