@@ -35,13 +35,13 @@ def test_ancestors_of_allowed_paths_can_be_listed(path: str, *, open_: bool) -> 
     assert access(*ASSETS).may_enter(path) is open_
 
 
-def test_the_way_is_open_through_folders_whose_names_had_to_be_escaped() -> None:
+def test_ancestors_with_escaped_names_can_be_entered() -> None:
     mine = access(*rules_inside(["Photos [2020]", "June!", "best"], "-r--l---"))
     ways = ("/Photos [2020]", "/Photos [2020]/June!", "/Photos [2020]/July", "/Photos 2")
     assert list(map(mine.may_enter, ways)) == [True, True, False, False]
 
 
-def test_a_rule_that_denies_a_folder_first_hides_the_way_through_it() -> None:
+def test_earlier_deny_rule_prevents_entering_an_ancestor() -> None:
     hidden = access(("/a", "--------"), ("/a/b/**", "-r--l---"))
     shown = access(("/a/b/**", "-r--l---"), ("/a", "--------"))
 
