@@ -26,13 +26,13 @@ RECORD = KeyRecord(
 )
 
 
-def test_a_key_has_the_form_of_the_wire_and_never_prints_its_secret() -> None:
+def test_key_has_the_wire_format_and_never_prints_its_secret() -> None:
     key = ApiKey.parse(api_keys.make_key_text(ID, SECRET))
     assert (key.text, len(TEXT), key.half) == (TEXT, 88, ID.hex[:16])
     assert SECRET.hex()[:6] not in repr(key) + str(key) + RECORD.to_json().decode()
 
 
-def test_only_its_own_key_opens_a_record_by_the_digest_of_the_format() -> None:
+def test_record_matches_only_its_own_key_and_the_digest_is_stable() -> None:
     # Stored in every cluster: another digest would lock everybody out.
     assert RECORD.key_hash == "6705b0e371126b717c1c777e735b4228361b00a59ef7a62b9371ccb7045aa2ca"
     assert RECORD.matches_key(ApiKey.parse(TEXT))
@@ -147,7 +147,7 @@ def test_rules_are_kept_in_order_also_if_given_as_they_are_listed() -> None:
         ({"/a/": "-r--l---"}, "matches nothing"),
     ],
 )
-def test_a_faulty_rule_is_named(rule: dict[str, str], word: str) -> None:
+def test_error_names_the_invalid_rule(rule: dict[str, str], word: str) -> None:
     with pytest.raises(BadRequestError, match=rf"rule 2\b.*({word})"):
         read_rules([{"**": "--------"}, rule])
 
