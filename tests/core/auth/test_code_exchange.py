@@ -18,7 +18,7 @@ def exchanged(ours: Code, theirs: Code) -> tuple[SharedSecret, SharedSecret]:
     return host.agree(messages[0]), guest.agree(messages[1])
 
 
-def test_with_one_code_each_side_opens_what_the_other_sealed_and_nothing_else() -> None:
+def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -> None:
     host, guest = exchanged(CODE, CODE)
     assert host.open(guest.seal(b"to the node")) == b"to the node"
     assert guest.open(host.seal(b"to the laptop")) == b"to the laptop"
