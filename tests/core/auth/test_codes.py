@@ -7,7 +7,7 @@ from aeorsync.core.auth.codes import Code, draw_words, looks_like_code
 from aeorsync.errors import BadRequestError
 
 
-def test_no_two_words_begin_alike() -> None:
+def test_code_words_have_unique_four_letter_prefixes() -> None:
     assert len(WORDS) == 2048
     assert len({word[:4] for word in WORDS}) == 2048
 
@@ -34,6 +34,6 @@ def test_invalid_code_is_rejected(typed: str) -> None:
         Code.parse(typed)
 
 
-def test_any_two_words_are_drawn() -> None:
+def test_words_are_drawn_from_the_whole_list() -> None:
     assert draw_words(lambda limit: limit - 1) == "zoo-zoo"
     assert draw_words(lambda _: 0) == "abandon-abandon"
