@@ -37,7 +37,7 @@ def opened(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> 
 
 @SEEDS
 @pytest.mark.parametrize("user", [ROOT, ADA], ids=["root", "a user"])
-def test_keys_only_become_narrower_whatever_becomes_of_their_user(user: UUID, seed: int) -> None:
+def test_delegated_keys_never_gain_access_when_their_user_changes(user: UUID, seed: int) -> None:
     draw = Random(seed)
     for _ in range(12):
         maker = key(1, user_id=user, rules=rules(draw))
@@ -54,7 +54,7 @@ def test_keys_only_become_narrower_whatever_becomes_of_their_user(user: UUID, se
 
 
 @SEEDS
-def test_root_with_rules_passes_on_no_more_to_a_user(seed: int) -> None:
+def test_limited_root_key_cannot_delegate_more_access_to_a_user(seed: int) -> None:
     draw = Random(seed)
     for _ in range(20):
         maker = key(1, rules=rules(draw, 1))
@@ -135,7 +135,7 @@ def test_key_lifetime_is_clamped(days: int | None, lives: int) -> None:
 
 
 @pytest.mark.parametrize(("glob", "count"), [("/a", 1), (r"/a\[1\]", 1), ("/a*", 0), ("!/a", 0)])
-def test_a_rule_for_one_path_alone_is_warned_of(glob: str, count: int) -> None:
+def test_rule_that_matches_only_a_single_path_gets_a_warning(glob: str, count: int) -> None:
     assert len(delegation.warnings([KeyRule(glob, "-r--l---")])) == count
 
 
