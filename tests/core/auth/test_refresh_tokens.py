@@ -29,7 +29,7 @@ def chain_of(*numbers: int, at: int = NOW) -> LoginSession:
     return chain
 
 
-def test_a_token_has_the_form_of_the_wire() -> None:
+def test_refresh_token_has_the_wire_format() -> None:
     first = refresh_tokens.first_token(KEY, bytes(range(24)))
     assert first.text == "aeor_r_" + "660e8400e29b41d4" + bytes(range(24)).hex()
     assert len(first.text) == len("aeor_r_") + 64
@@ -46,7 +46,7 @@ def test_malformed_token_gets_the_same_error_as_any_invalid_token(text: str) -> 
         RefreshToken.parse(text)
 
 
-def test_a_record_comes_back_as_it_was_written_and_holds_no_token() -> None:
+def test_session_record_round_trips_and_contains_no_token() -> None:
     body = chain_of(1, 2).to_json()
     assert LoginSession.from_json(body) == chain_of(1, 2)
     assert not any(token(n).text[-32:] in body.decode() for n in (1, 2))
@@ -67,13 +67,13 @@ STATUSES = {
 
 
 @pytest.mark.parametrize(("chain", "n", "after", "status"), STATUSES.values(), ids=STATUSES)
-def test_a_token_is_good_once(
+def test_refresh_token_is_valid_only_once(
     chain: LoginSession, n: int, after: int, status: TokenStatus
 ) -> None:
     assert token_status(chain, token(n), NOW + after) is status
 
 
-def test_a_token_gives_the_same_next_one_again_and_that_stays_good() -> None:
+def test_repeated_rotation_with_the_same_successor_changes_nothing() -> None:
     chain = chain_of(1, 2)
     assert refresh_tokens.rotate(chain, token(1), token(2), NOW + 59_000, NOW + YEAR) == chain
 
@@ -89,7 +89,7 @@ def test_successor_token_depends_on_the_cluster_secret() -> None:
     assert len({following, token(1), *others}) == 4
 
 
-def test_after_another_secret_the_one_that_was_given_first_is_a_used_one() -> None:
+def test_rotation_with_a_new_secret_marks_the_earlier_successor_as_reused() -> None:
     later = NOW + 59_000
     chain = refresh_tokens.rotate(chain_of(1, 2), token(1), token(3), later, NOW + YEAR)
     assert token_status(chain, token(2), NOW) is REUSED
@@ -112,7 +112,7 @@ def test_concurrent_refresh_on_two_nodes_yields_the_same_valid_token() -> None:
     assert token_status(joined, token(1), NOW + 60_001) is REUSED
 
 
-def test_one_token_used_on_a_node_after_another_took_the_next_one_ends_the_chain() -> None:
+def test_diverged_token_chains_on_two_nodes_revoke_the_session() -> None:
     here, there = chain_of(1, 2, 3), chain_of(1, 2)
     assert join_records([here, there]).is_revoked
     assert join_records([there, here]).is_revoked
