@@ -45,13 +45,13 @@ def _part(value: object) -> str:
 @pytest.mark.parametrize(
     ("issued", "scope", "key_id"), [(0, None, None), (NOW, "sync", USER), (2**33, "other", ROOT)]
 )
-def test_what_is_minted_is_what_is_verified(issued: int, scope: str | None, key_id: UUID) -> None:
+def test_minted_token_verifies_with_the_same_claims(issued: int, scope: str | None, key_id: UUID) -> None:
     terms = {"issued": issued, "expires": issued + 1, "scope": scope, "key_id": key_id}
     claims = tokens.verify(KEY, tokens.mint(KEY, USER, **terms), issued)
     assert claims == Claims(subject=USER, issuer="aeordb", **terms)
 
 
-def test_a_token_has_the_form_of_the_wire() -> None:
+def test_token_has_the_wire_format() -> None:
     token = tokens.mint(KEY, ROOT, issued=NOW, expires=NOW + 300, scope="sync")
     head, body, _ = (part + "=" * (-len(part) % 4) for part in token.split("."))
     assert json.loads(base64.urlsafe_b64decode(head)) == {"typ": "JWT", "alg": "EdDSA"}
