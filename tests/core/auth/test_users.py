@@ -34,7 +34,7 @@ def test_names_that_mislead_are_refused(name: str) -> None:
         users.check_username(name)
 
 
-def test_a_record_comes_back_as_it_was_written() -> None:
+def test_user_record_round_trips_through_json() -> None:
     for record in (ADA, replace(ADA, rules=(A,), is_active=False)):
         assert UserRecord.from_json(record.to_json()) == record
 
@@ -70,20 +70,20 @@ def test_older_user_keeps_a_duplicate_name() -> None:
     assert users.duplicates([same_time, ADA]) == {other.user_id}
 
 
-def test_inactive_wins() -> None:
+def test_suspension_wins_a_concurrent_change() -> None:
     off = replace(ADA, is_active=False)
     renamed = replace(ADA, username="countess")
     for versions in ([off, renamed], [renamed, off]):
         assert not users.join_records(versions).is_active
 
 
-def test_rules_set_on_two_nodes_at_once_both_bind() -> None:
+def test_rules_set_concurrently_on_two_nodes_both_apply() -> None:
     one, two = (replace(ADA, rules=(rule,)) for rule in (A, B))
     assert set(users.join_records([one, two]).limits) == {(A,), (B,)}
     assert users.join_records([one, two, one]).limits == ((A,), (B,))
 
 
-def test_who_lost_all_rules_on_one_node_has_none_but_stays_bound_by_the_others() -> None:
+def test_merge_keeps_rule_removal_and_retains_the_other_rules_as_bounds() -> None:
     ruled = replace(ADA, rules=(A,), bounds=((B,),))
     for versions in ([ruled, ADA], [ADA, ruled]):
         joined = users.join_records(versions)
