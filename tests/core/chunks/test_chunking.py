@@ -43,7 +43,7 @@ def test_the_format_is_frozen() -> None:
     assert [len(chunk) for chunk in cut(DATA)][:4] == [225325, 137142, 262144, 78469]
 
 
-def test_chunks_that_are_not_what_was_fed_are_never_handed_on_to_the_end(
+def test_chunker_raises_if_its_chunks_do_not_add_up_to_the_input(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     chunker = Chunker()
@@ -69,7 +69,7 @@ def test_chunks_are_the_file_and_within_bounds_however_the_bytes_arrive(source: 
 
 
 @pytest.mark.parametrize("shift", range(2))
-def test_bytes_that_arrive_up_to_a_cut_or_almost_change_nothing(shift: int) -> None:
+def test_input_split_near_a_chunk_boundary_gives_the_same_chunks(shift: int) -> None:
     # The cutter looks at two bytes at a time, so of what arrived an odd last one is not seen yet.
     data = DATA[shift:750_000]
     whole = cut(data)
