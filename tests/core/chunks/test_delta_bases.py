@@ -37,7 +37,7 @@ def test_delta_base_is_the_old_chunk_at_the_same_position(
     assert named(old, new) == found
 
 
-def test_a_chunk_that_was_cut_elsewhere_replaced_both_that_it_overlaps() -> None:
+def test_chunk_that_overlaps_two_old_chunks_has_both_as_bases() -> None:
     old = [(b"a", 10), (b"b", 10), (b"c", 10), (b"d", 10)]
     new = [(b"a", 10), (b"X", 20), (b"d", 10)]
     assert find_replaced(old, new, {b"X"}) == {b"X": (b"b", b"c")}
@@ -55,7 +55,7 @@ def test_bases_are_few_old_chunks_that_are_not_in_use(old: str, new: str) -> Non
         assert set(bases) <= set(old) - set(new)
 
 
-def test_a_file_that_is_all_new_is_no_more_than_one_pass() -> None:
+def test_bases_are_found_for_a_large_completely_rewritten_file() -> None:
     old = [(b"%d" % at, 10) for at in range(20_000)]
     new = [(b"x%d" % at, 10) for at in range(20_000)]
     found = find_replaced(old, new, {name for name, _ in new})
