@@ -29,7 +29,7 @@ def test_encrypted_path_is_valid_on_a_node_and_round_trips(names):
     assert KEY.show(hidden) == "/".join(names)
 
 
-def test_a_name_opens_only_in_its_folder_in_one_spelling_and_if_it_leads_nowhere_else():
+def test_moved_respelled_foreign_or_unsafe_encrypted_names_are_rejected():
     moved = f"{KEY.hide('b')}/{KEY.hide('a/x').split('/')[1]}"
     respelled = KEY.hide("x")[:-1] + chr(ord(KEY.hide("x")[-1]) + 1)
     for hidden in (moved, respelled, OTHER.hide("x"), KEY.hide(".."), "plain.txt", "é", "a+"):
