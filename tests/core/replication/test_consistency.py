@@ -32,7 +32,7 @@ def test_anything_else_is_refused_and_the_levels_are_named(text: str) -> None:
 @pytest.mark.parametrize(
     ("level", "fewest"), [("eventual", 1), (1, 2), (2, 3), ("quorum", 3), ("strong", 4)]
 )
-def test_so_many_of_four_voters_must_hold_a_write(level: Level, fewest: int) -> None:
+def test_each_level_requires_the_expected_number_of_four_voters(level: Level, fewest: int) -> None:
     voters = {1, 2, 3, 4}
     enough = [
         count
