@@ -97,7 +97,7 @@ def test_when_its_connection_breaks_a_node_has_5_s_to_be_heard_again() -> None:
         assert detector.evaluate(17.1) is Presence.FAILED
 
 
-def test_a_node_never_heard_is_suspected_and_then_has_failed() -> None:
+def test_node_without_any_heartbeat_is_suspected_and_then_failed() -> None:
     detector = FailureDetector(SETTINGS, 100)
     assert detector.evaluate(101) is Presence.SUSPECTED
     assert detector.evaluate(110) is Presence.FAILED
@@ -112,7 +112,7 @@ def test_local_pause_does_not_count_as_silence() -> None:
     assert suspected_at(detector, last + 101) < last + 106
 
 
-def test_phi_is_how_seldom_a_pause_is_so_long() -> None:
+def test_phi_measures_the_improbability_of_a_pause() -> None:
     assert phi(1, 1, 0.1) == pytest.approx(0.30103)
     assert phi(1.128155, 1, 0.1) == pytest.approx(1, abs=1e-4)
     assert phi(1.5612, 1, 0.1) == pytest.approx(8, abs=1e-2)
