@@ -18,7 +18,7 @@ CHAIN = {1: [2], 2: [3], 3: [4]}
         ({1: [2], 2: [3], 4: [3]}, [{1}, {2}, {3}, {4}]),
     ],
 )
-def test_a_limit_at_either_end_divides_what_no_other_link_holds_together(
+def test_restriction_at_either_end_partitions_nodes_without_another_connection(
     limited: dict[int, list[int]], parts: list[set[int]]
 ) -> None:
     for part in parts:
@@ -26,5 +26,5 @@ def test_a_limit_at_either_end_divides_what_no_other_link_holds_together(
             assert part_of(node, CHAIN, limited) == part
 
 
-def test_a_node_that_nobody_linked_is_a_part_of_its_own() -> None:
+def test_unconnected_node_forms_its_own_part() -> None:
     assert part_of(9, CHAIN, {}) == {9}
