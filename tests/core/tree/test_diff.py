@@ -64,7 +64,7 @@ def test_trees_whose_nodes_end_at_a_cap_keep_the_rules_too() -> None:
     descend({}, dict.fromkeys(INNER, b""))
 
 
-def test_what_lies_behind_the_end_of_the_other_tree_is_told() -> None:
+def test_keys_beyond_the_end_of_the_other_tree_are_reported() -> None:
     for end in [key for key in KEYS if is_boundary(0, key) and is_boundary(1, key)][1:4]:
         theirs = dict.fromkeys((key for key in KEYS if key <= end), b"")
         descend(theirs | {end + b"x": b"more", end + b"y": b"more"}, theirs)
