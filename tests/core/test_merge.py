@@ -173,7 +173,9 @@ TABLE = {
 
 
 @pytest.mark.parametrize(("a", "b", "expected"), TABLE.values(), ids=TABLE)
-def test_winner_and_conflict_type_match_the_documented_table(a: Version, b: Version, expected: tuple[int, str | None]) -> None:
+def test_winner_and_conflict_type_match_the_documented_table(
+    a: Version, b: Version, expected: tuple[int, str | None]
+) -> None:
     for one, other in ((a, b), (b, a)):
         sight = visible_versions(join(entry(one), entry(other)))
         assert (sight.winner.incarnation, sight.conflict_type) == expected

@@ -45,7 +45,9 @@ def _part(value: object) -> str:
 @pytest.mark.parametrize(
     ("issued", "scope", "key_id"), [(0, None, None), (NOW, "sync", USER), (2**33, "other", ROOT)]
 )
-def test_minted_token_verifies_with_the_same_claims(issued: int, scope: str | None, key_id: UUID) -> None:
+def test_minted_token_verifies_with_the_same_claims(
+    issued: int, scope: str | None, key_id: UUID
+) -> None:
     terms = {"issued": issued, "expires": issued + 1, "scope": scope, "key_id": key_id}
     claims = tokens.verify(KEY, tokens.mint(KEY, USER, **terms), issued)
     assert claims == Claims(subject=USER, issuer="aeordb", **terms)

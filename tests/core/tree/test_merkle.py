@@ -53,7 +53,7 @@ SEEDS = pytest.mark.parametrize("seed", range(4), ids=["crafted keys", "1", "2",
 
 
 @SEEDS
-def test_the_root_depends_on_the_contents_only_and_what_nobody_needs_is_dropped(seed: int) -> None:
+def test_root_depends_only_on_contents_and_unused_nodes_are_dropped(seed: int) -> None:
     shelf, states = history(seed)
     for root, model in states:
         assert root == Shelf().grow(model)
@@ -90,7 +90,7 @@ def test_keys_are_found_in_many_trees_at_once(seed: int) -> None:
 
 
 @SEEDS
-def test_diff_tells_what_differs_and_what_covers_a_range_differs_if_anything_in_it_does(
+def test_diff_reports_all_differences_and_range_summaries_detect_them(
     seed: int,
 ) -> None:
     (shelf, states), draw = history(seed), Random(seed)
@@ -145,7 +145,7 @@ def test_range_summary_is_short_and_independent_of_other_keys(large: tuple) -> N
         ) is is_same
 
 
-def test_an_edit_touches_the_path_to_it_and_diff_reads_no_more_nor_before_its_start(
+def test_edit_and_diff_touch_only_the_path_to_the_changed_key(
     large: tuple,
 ) -> None:
     shelf, root, keys = large
@@ -158,7 +158,7 @@ def test_an_edit_touches_the_path_to_it_and_diff_reads_no_more_nor_before_its_st
         assert shelf.reads <= 2 * height
 
 
-def test_neighbours_are_found_by_one_way_down_whether_they_are_there_or_not(large: tuple) -> None:
+def test_lookups_of_neighboring_keys_reuse_the_descent(large: tuple) -> None:
     shelf, root, keys = large
     most = (shelf.read(root).level + 1) * len(shelf.reachable(root))
     finder, shelf.reads = Finder(root, shelf.read), 0
@@ -188,7 +188,7 @@ def test_crafted_keys_cannot_make_a_huge_node(keys: list[bytes]) -> None:
         assert sum(map(len, node.keys)) < merkle.MAX_KEY_BYTES + 5000
 
 
-def test_a_long_key_in_the_place_of_a_short_one_moves_the_cap() -> None:
+def test_replacing_a_short_key_with_a_long_one_moves_the_size_cap_boundary() -> None:
     shelf, short = Shelf(), PLAIN[5]
     long = next(key for n in range(99) if not merkle.is_boundary(0, key := b"%08d" % n * 400))
     for count in range(10, 20):
@@ -200,7 +200,7 @@ def test_a_long_key_in_the_place_of_a_short_one_moves_the_cap() -> None:
 
 
 @given(st.binary(max_size=200))
-def test_garbage_is_no_node(data: bytes) -> None:
+def test_decoding_arbitrary_bytes_raises_only_corrupt_error(data: bytes) -> None:
     with suppress(CorruptError):
         decode_node(data)
 
