@@ -31,7 +31,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.records.followed import FollowedRecords
 from aeorsync.storage.records.members import MEMBERS, REMOVED, Members, Membership
-from aeorsync.storage.records.node_facts import NODES, NodeFacts, NodeFactsBook
+from aeorsync.storage.records.node_facts import NODES, NodeFacts, NodeMetadataStore
 from aeorsync.storage.records.revocations import REVOCATIONS, REVOKED_UNTIL, Revocations
 from aeorsync.storage.records.roles import ROLES
 from aeorsync.storage.repository import Repository
@@ -69,7 +69,7 @@ class Roster:
     def __init__(self, repository: Repository, own: NodeFacts | None = None) -> None:
         self.revocations = Revocations(repository)
         self._repository = repository
-        self.facts = NodeFactsBook(repository, own)
+        self.facts = NodeMetadataStore(repository, own)
         self.parted = UnlinkedNodes(repository)
         self.node_id = repository.head.node
         self._records = Members(repository)

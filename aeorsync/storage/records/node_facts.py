@@ -91,7 +91,7 @@ class _StoredFacts(NamedTuple):
 
 
 class _CachedFacts(NamedTuple):
-    """The cached results of `NodeFactsBook`, with the inputs they were computed from."""
+    """The cached results of `NodeMetadataStore`, with the inputs they were computed from."""
 
     told: _StoredFacts
     own: NodeFacts | None
@@ -99,7 +99,7 @@ class _CachedFacts(NamedTuple):
     names: Mapping[int, str]
 
 
-class NodeFactsBook:
+class NodeMetadataStore:
     """The metadata of all nodes that were ever known. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, own: NodeFacts | None = None) -> None:

@@ -18,7 +18,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
+from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Role, Roles
 from aeorsync.storage.store.base import MISSING
@@ -54,7 +54,7 @@ class Placement:
         self._node_id = repository.head.node
         self._policies = policies
         self._members = Members(repository)
-        self._facts = NodeFactsBook(repository)
+        self._facts = NodeMetadataStore(repository)
         self.roles = Roles(repository)
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES

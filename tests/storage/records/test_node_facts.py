@@ -8,7 +8,7 @@ from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import CorruptError
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_facts import MAX_ADDRESSES, NODES, NodeFacts, NodeFactsBook
+from aeorsync.storage.records.node_facts import MAX_ADDRESSES, NODES, NodeFacts, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import held, put_record
@@ -22,22 +22,22 @@ def write(node: Repository, file: str, data: bytes) -> None:
 
 
 def test_a_node_tells_its_facts_and_writes_them_only_when_they_change(node: Repository) -> None:
-    book = NodeFactsBook(node, NAS)
+    book = NodeMetadataStore(node, NAS)
     assert book.all() == {7: NAS}
     assert not book.is_told
     book.tell()
     assert book.is_told
-    assert NodeFactsBook(node).all() == {7: NAS}
+    assert NodeMetadataStore(node).all() == {7: NAS}
     seq = node.head.seq
-    NodeFactsBook(node, NAS).tell()
+    NodeMetadataStore(node, NAS).tell()
     assert node.head.seq == seq
-    NodeFactsBook(node, NodeFacts("attic")).tell()
-    assert NodeFactsBook(node).names() == {7: "attic"}
+    NodeMetadataStore(node, NodeFacts("attic")).tell()
+    assert NodeMetadataStore(node).names() == {7: "attic"}
 
 
 def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Repository) -> None:
-    NodeFactsBook(node, NAS).tell()
-    book = NodeFactsBook(node, NodeFacts("nas", ("http://nas:2",)))
+    NodeMetadataStore(node, NAS).tell()
+    book = NodeMetadataStore(node, NodeFacts("nas", ("http://nas:2",)))
     assert book.own is not None
     assert book.own.addresses == ("http://nas:2", "http://nas:1")
 
@@ -59,14 +59,14 @@ def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Reposit
 def test_what_is_no_record_is_not_shown(node: Repository, file: str, data: bytes) -> None:
     write(node, "6.json", b'{"name": "b", "later": 1}')
     write(node, file, data)
-    assert NodeFactsBook(node).all() == {6: NodeFacts("b")}
+    assert NodeMetadataStore(node).all() == {6: NodeFacts("b")}
 
 
 def test_of_a_record_only_what_this_version_knows_counts(node: Repository) -> None:
     many = ", ".join(f'"http://a:{port}"' for port in range(1, 20))
     record = b'{"name": "b", "topology": "ring", "addresses": ["x", %b]}' % many.encode()
     write(node, "6.json", record)
-    facts = NodeFactsBook(node).all()[6]
+    facts = NodeMetadataStore(node).all()[6]
     assert facts.topology is Topology.EXPLICIT
     assert len(facts.addresses) == MAX_ADDRESSES
     assert facts.addresses[0] == "http://a:1"
@@ -76,16 +76,16 @@ def test_a_damaged_record_hides_only_one_node(node: Repository) -> None:
     write(node, "6.json", b'{"name": "b"}')
     lose(node.store, held(node))
     write(node, "7.json", b'{"name": "c"}')
-    assert NodeFactsBook(node).names() == {7: "c"}
+    assert NodeMetadataStore(node).names() == {7: "c"}
 
 
 def test_a_node_with_a_damaged_tree_can_start_and_knows_itself(node: Repository) -> None:
     with patch.object(View, "children", side_effect=CorruptError("a tree node is damaged")):
-        assert NodeFactsBook(node, NAS).all() == {7: NAS}
+        assert NodeMetadataStore(node, NAS).all() == {7: NAS}
 
 
 def test_members_of_one_name_are_told_apart_until_the_first_is_removed(node: Repository) -> None:
-    members, book = Members(node), NodeFactsBook(node)
+    members, book = Members(node), NodeMetadataStore(node)
     members.write([912345, 312345, 5])
     for number in (912345, 312345, 5):
         write(node, f"{number}.json", b'{"name": "nas"}')

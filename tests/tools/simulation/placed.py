@@ -46,7 +46,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.files import ChunkSource, FileReader, LostChunkError, PeekingSource
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.records.node_facts import NodeFacts, NodeFactsBook
+from aeorsync.storage.records.node_facts import NodeFacts, NodeMetadataStore
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.snapshots.snapshots import kept_trees
 from aeorsync.storage.store.base import StoredChunk
@@ -105,7 +105,7 @@ class PlacedNode(Node):
     def begin(self) -> None:
         """Say where it stands, as a new node does."""
         facts = NodeFacts(f"{self.id}", zone=ZONES[self.id % 2], topology=Topology.MESH)
-        NodeFactsBook(self.repository, facts).tell()
+        NodeMetadataStore(self.repository, facts).tell()
 
     def links(self) -> dict[int, Link]:
         """The links to the other nodes, as they are now."""
