@@ -19,7 +19,7 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.tasks import CronBook, Task, TaskBook
+from aeorsync.storage.records.tasks import CronBook, Task, TaskStore
 
 T = TypeVar("T")
 
@@ -83,7 +83,7 @@ class TaskQueue:
 
     def __init__(self) -> None:
         self._wall: WallClock | None = None
-        self._book: TaskBook | None = None
+        self._book: TaskStore | None = None
         self._cron: CronBook | None = None
         self._on_change: StatusCallback = lambda _: None
         self._wake = asyncio.Event()
@@ -93,13 +93,13 @@ class TaskQueue:
         self._ended: tuple[str, dict[str, Any]] | None = None
 
     def open(
-        self, book: TaskBook, cron: CronBook, wall: WallClock, on_change: StatusCallback
+        self, book: TaskStore, cron: CronBook, wall: WallClock, on_change: StatusCallback
     ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
         self._book, self._cron, self._wall, self._on_change = book, cron, wall, on_change
 
     @property
-    def _open(self) -> tuple[TaskBook, WallClock]:
+    def _open(self) -> tuple[TaskStore, WallClock]:
         if self._book is None or self._wall is None:
             raise UnavailableError("this node runs no tasks now; try again later")
         return self._book, self._wall

@@ -75,7 +75,7 @@ DEFAULT_ITEMS: Final = (
 """The schedule of a new node."""
 
 
-class TaskBook:
+class TaskStore:
     """The tasks of one node. Blocking and not thread-safe."""
 
     def __init__(self, repository: PlainRepository, now_ms: int) -> None:

@@ -17,7 +17,7 @@ from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.server.background import OVERDUE, PRESSED, due_items, scheduler_loop
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
-from aeorsync.storage.records.tasks import CronItem, TaskBook
+from aeorsync.storage.records.tasks import CronItem, TaskStore
 from tests.api.conftest import Browser
 from tests.support.loops import until
 from tests.support.no_history import keep_no_versions
@@ -79,14 +79,14 @@ def test_failed_task_reports_an_error_and_the_next_task_runs(call: Browser) -> N
 
 def test_task_result_is_saved_again_after_a_full_disk(call: Browser) -> None:
     """The scheduler starts no task while the previous task of its type is unfinished."""
-    save, refusals = TaskBook.save, [FullError("the disk is full")] * 2
+    save, refusals = TaskStore.save, [FullError("the disk is full")] * 2
 
-    def refusing(book: TaskBook, task: tasks.Task) -> None:
+    def refusing(book: TaskStore, task: tasks.Task) -> None:
         if refusals and not task.is_open:
             raise refusals.pop()
         save(book, task)
 
-    with patch.object(TaskBook, "save", refusing):
+    with patch.object(TaskStore, "save", refusing):
         task = ended(call, begin(call, "reindex"))
     assert (task["status"], task["result"]["indexes"]) == ("completed", 0)
 
@@ -128,10 +128,10 @@ def test_restart_interrupts_running_tasks_and_keeps_pending_ones(
     call: Browser,
 ) -> None:
     repository = call.repository
-    book = TaskBook(repository, 1)
+    book = TaskStore(repository, 1)
     ran, waits = book.add("gc", {}, 1), book.add("gc", {}, 2)
     book.save(msgspec.structs.replace(ran, status="running", started_at=1))
-    later = TaskBook(repository, 9)
+    later = TaskStore(repository, 9)
     assert [task.status for task in later.all()] == ["pending", "interrupted"]
     assert later.get(ran.id).completed_at == 9
     assert "again" in str(later.get(ran.id).error)
@@ -139,11 +139,11 @@ def test_restart_interrupts_running_tasks_and_keeps_pending_ones(
 
 
 def test_task_history_is_bounded(call: Browser) -> None:
-    book = TaskBook(call.repository, 1)
+    book = TaskStore(call.repository, 1)
     with patch.object(tasks, "MAX_ENDED", 5):
         for n in range(10):
             book.save(msgspec.structs.replace(book.add("gc", {}, n), status="completed"))
-    assert 5 <= len(book.all()) == len(TaskBook(call.repository, 1).all()) <= 6
+    assert 5 <= len(book.all()) == len(TaskStore(call.repository, 1).all()) <= 6
 
 
 # The schedule
