@@ -24,7 +24,7 @@ from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.maintenance.collector import Collected
 from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.records.tasks import CronBook, Task, TaskStore
+from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import BACKUP_DAYS
 
@@ -199,7 +199,7 @@ def runner(node: Node) -> Run:
 async def open_task_queue(node: Node) -> None:
     """Load the tasks and the schedule of a node, and start accepting tasks."""
     book = await bridge.run(TaskStore, node.repository, node.wall.now_ms())
-    cron = await bridge.run(CronBook, node.repository)
+    cron = await bridge.run(ScheduleStore, node.repository)
 
     def tell(task: Task) -> None:
         words = {"pending": "created", "running": "started"}

@@ -13,7 +13,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.core.schedule import next_ms
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import randomness
-from aeorsync.storage.records.tasks import CronBook, CronItem, Task
+from aeorsync.storage.records.tasks import ScheduleStore, CronItem, Task
 
 _MAX_ARGS = 64 * 1024
 routes = Routes()
@@ -253,7 +253,7 @@ async def change_item(call: Call) -> Json[CronReply]:
     fields = {name: getattr(request, name) for name in CronChange.__struct_fields__}
     changes = {name: value for name, value in fields.items() if value is not UNSET}
 
-    def change(book: CronBook) -> CronItem:
+    def change(book: ScheduleStore) -> CronItem:
         item = msgspec.structs.replace(book.get(_id(call)), **changes)
         if changes.keys() & {"task_type", "args"}:  # older versions accepted unknown arguments
             check_job(item.task_type, item.args)

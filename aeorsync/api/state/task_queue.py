@@ -19,7 +19,7 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.tasks import CronBook, Task, TaskStore
+from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
 
 T = TypeVar("T")
 
@@ -84,7 +84,7 @@ class TaskQueue:
     def __init__(self) -> None:
         self._wall: WallClock | None = None
         self._book: TaskStore | None = None
-        self._cron: CronBook | None = None
+        self._cron: ScheduleStore | None = None
         self._on_change: StatusCallback = lambda _: None
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -93,7 +93,7 @@ class TaskQueue:
         self._ended: tuple[str, dict[str, Any]] | None = None
 
     def open(
-        self, book: TaskStore, cron: CronBook, wall: WallClock, on_change: StatusCallback
+        self, book: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
     ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
         self._book, self._cron, self._wall, self._on_change = book, cron, wall, on_change
@@ -105,13 +105,13 @@ class TaskQueue:
         return self._book, self._wall
 
     @property
-    def schedule(self) -> CronBook:
+    def schedule(self) -> ScheduleStore:
         """The schedule of automatic tasks. Modify it only through `update_schedule`."""
         if self._cron is None:
             raise UnavailableError("this node has no schedule now; try again later")
         return self._cron
 
-    async def update_schedule(self, change: Callable[[CronBook], T]) -> T:
+    async def update_schedule(self, change: Callable[[ScheduleStore], T]) -> T:
         """Update the schedule. The change is durable on return."""
         timetable = self.schedule
         async with self._lock:

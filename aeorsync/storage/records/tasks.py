@@ -125,7 +125,7 @@ class TaskStore:
         self._tasks[task.id] = task
 
 
-class CronBook:
+class ScheduleStore:
     """The schedule of one node. Blocking and not thread-safe."""
 
     def __init__(self, repository: PlainRepository) -> None:

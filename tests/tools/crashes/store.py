@@ -27,7 +27,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.tasks import CronBook, CronItem, TaskStore
+from aeorsync.storage.records.tasks import ScheduleStore, CronItem, TaskStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore as restoring
 from aeorsync.storage.snapshots import snapshots
@@ -359,7 +359,7 @@ def _people(store: Store) -> None:
     store.do(lambda repository: Members(repository).write([NODE, 8, 9]))
     store.do(lambda repository: Members(repository).remove(9))
     store.do(lambda repository: TaskStore(repository, now).add("gc", {}, now))
-    store.do(lambda repository: CronBook(repository).add(nightly))
+    store.do(lambda repository: ScheduleStore(repository).add(nightly))
     store.do(lambda repository: Accounts(repository).revoke([key.key_id]).result(30))
     store.do(lambda repository: Accounts(repository).reset_root(now))
     store.do(lambda repository: Accounts(repository).remove_user(user.user_id).result(30))
