@@ -52,7 +52,7 @@ from aeorsync.storage.maintenance.eviction import (
     record_eviction,
 )
 from aeorsync.storage.maintenance.marking import Marking
-from aeorsync.storage.maintenance.released import NOTHING, Released
+from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import (
@@ -132,7 +132,7 @@ class Collector:
         at_once: bool = False,
         progress: Progress = quiet,
         check: Callable[[], None] = lambda: None,
-        released: Released = NOTHING,
+        released: ReleasedFiles = NOTHING,
         backup_days: int = BACKUP_DAYS,
     ) -> Collected:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
@@ -196,7 +196,7 @@ class _GarbageCriteria:
     garbage: float
     deleted_since: int  # the chunks of files that were deleted before this time are garbage
     eviction: EvictionPlan  # the replaced versions whose chunks are garbage, too
-    released: Released
+    released: ReleasedFiles
     backup_days: int  # see `Store.compact`
 
 

@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.borrowed import Keeping, KeepsAll
 from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
-from aeorsync.storage.maintenance.released import NOTHING, Released
+from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked
@@ -47,7 +47,7 @@ class Marking:
         replaced_since: int = 0,
         protected: Container[bytes] = (),
         placement: Keeping = ALL,
-        released: Released = NOTHING,
+        released: ReleasedFiles = NOTHING,
         is_fine: bool = False,
     ) -> None:
         """Start with nothing marked.

@@ -24,7 +24,7 @@ def mark_of(key: bytes, whole: bytes) -> bytes:
     return content_hash(whole + key)[:_BYTES]
 
 
-class Released:
+class ReleasedFiles:
     """The files that one garbage collection may drop. Thread-safe."""
 
     def __init__(
@@ -61,5 +61,5 @@ class Released:
         return not self._marks or (placement == self._placement and self._is_fresh())
 
 
-NOTHING: Final = Released()
+NOTHING: Final = ReleasedFiles()
 """The empty release, shared by all collections that release no files."""

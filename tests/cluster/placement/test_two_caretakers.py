@@ -17,7 +17,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.identities import first_head
 from aeorsync.storage.maintenance.collector import Collector
-from aeorsync.storage.maintenance.released import Released
+from aeorsync.storage.maintenance.released import ReleasedFiles
 from aeorsync.storage.records.placement import Share
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
@@ -63,11 +63,11 @@ class Process:
         }
         self.holdings = Holdings(repository, lambda: links, SystemClock())
 
-    def release(self) -> Released:
+    def release(self) -> ReleasedFiles:
         """Ask other nodes which local files may be dropped."""
         return asyncio.run(self.holdings.release())
 
-    def drop(self, released: Released) -> int:
+    def drop(self, released: ReleasedFiles) -> int:
         """Collect garbage and return the number of deleted chunks."""
         return Collector(self.repository, SystemClock()).run(released=released).chunks
 

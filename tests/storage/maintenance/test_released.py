@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.paths import to_key
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.maintenance.collector import Collector
-from aeorsync.storage.maintenance.released import Released, mark_of
+from aeorsync.storage.maintenance.released import ReleasedFiles, mark_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import PERMIT
 from tests.storage.shortcuts import held, sides
@@ -22,9 +22,9 @@ def _has_a_file_that_belongs_elsewhere(node: Repository) -> None:
     put(node, AWAY, b"film" * 5000)
 
 
-def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> Released:
+def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> ReleasedFiles:
     marks = [mark_of(to_key(path), one.content.hash) for one in sides(node, path)]
-    return Released(marks, node.placement.digest, permit=permit)
+    return ReleasedFiles(marks, node.placement.digest, permit=permit)
 
 
 def test_what_nobody_has_confirmed_stays(node: Repository, clock: FakeClock) -> None:
