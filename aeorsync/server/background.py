@@ -40,7 +40,7 @@ from aeorsync.search.search import Search
 from aeorsync.server.open_data import Data
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.maintenance.purging import Purging
+from aeorsync.storage.maintenance.purging import PurgeWorker
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.tasks import CronItem
 from aeorsync.storage.signing_key import JOINED, fingerprint
@@ -116,7 +116,7 @@ class Background:
         if node.search is not None:
             supervisor.start("search", node.search.run)
 
-    def _purging(self) -> Purging:
+    def _purging(self) -> PurgeWorker:
         """Return the object that carries out this node's part of purges. Blocking."""
         node, texts = self.node, self.settings.data / database.FILE_NAME
         forget_texts = partial(database.remove, texts)
@@ -125,7 +125,7 @@ class Background:
             links = tuple(node.member.links.all.values())  # the event loop may change them
             return passes_from(node_id, path, [link.record for link in links])
 
-        return Purging(node.repository, node.files.collector, node.wall, forget_texts, passes)
+        return PurgeWorker(node.repository, node.files.collector, node.wall, forget_texts, passes)
 
 
 def open_search(

@@ -13,7 +13,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.core.schedule import next_ms
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import randomness
-from aeorsync.storage.records.tasks import ScheduleStore, CronItem, Task
+from aeorsync.storage.records.tasks import CronItem, ScheduleStore, Task
 
 _MAX_ARGS = 64 * 1024
 routes = Routes()

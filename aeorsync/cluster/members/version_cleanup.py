@@ -11,7 +11,7 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.maintenance.purging import Purging
+from aeorsync.storage.maintenance.purging import PurgeWorker
 from aeorsync.storage.maintenance.thinning import thin
 from aeorsync.storage.repository import Repository
 
@@ -45,7 +45,7 @@ async def thin_regularly(repository: Repository) -> None:
         pause_s = max(THINNING_S, _IDLE_FACTOR * (loop.time() - began))
 
 
-async def purge_regularly(repository: Repository, purging: Purging) -> None:
+async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
     """Carry out purges after each change, and while any is pending. Runs until cancelled."""
     loop = asyncio.get_running_loop()
     done: tuple[bytes, bytes] | None = None

@@ -63,7 +63,7 @@ class _Remnants(NamedTuple):
     awaited: str  # what this node is waiting for; empty if nothing
 
 
-class Purging:
+class PurgeWorker:
     """Performs one node's share of all purges. Blocking and not thread-safe."""
 
     def __init__(

@@ -178,7 +178,9 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: Browser) -> 
     key = to_key(parse("/away/film"))
     with repository.view() as view:
         marks = [mark_of(key, one.content.hash) for one in view.entry(key).versions]
-    Collector(repository, FakeClock()).run(released=ReleasedFiles(marks, repository.placement.digest))
+    Collector(repository, FakeClock()).run(
+        released=ReleasedFiles(marks, repository.placement.digest)
+    )
     refused = call("GET", "/files/away/film")
     assert (refused.status_code, refused.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
     assert "no node that can be reached has all of this" in refused.json()["error"]

@@ -10,7 +10,7 @@ from aeorsync.core.paths import parse
 from aeorsync.core.versions import parse_entry
 from aeorsync.storage.changes.purge import traces_in
 from aeorsync.storage.maintenance.collector import Collector
-from aeorsync.storage.maintenance.purging import HELP_MS, Purging
+from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
@@ -62,7 +62,7 @@ def test_history_and_snapshots_behind_a_filter_stay(edge: Repository, clock: Fak
     put(edge, OWN, b"another file of that name")
     before = past_of(edge, OWN)
     purge_at_the_hub(edge, clock)
-    purging = Purging(
+    purging = PurgeWorker(
         edge, Collector(edge, clock), clock, lambda: None, lambda _, path: FILTER.passes(path)
     )
     assert any(purging.carry_out() for _ in range(4))

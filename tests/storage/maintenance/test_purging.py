@@ -18,7 +18,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.purge import has_any
 from aeorsync.storage.commit.past import past_versions, replaced_version_key
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
-from aeorsync.storage.maintenance.purging import HELP_MS, Purging
+from aeorsync.storage.maintenance.purging import HELP_MS, PurgeWorker
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record, read_purges
 from aeorsync.storage.repository import Repository
@@ -86,7 +86,7 @@ def in_snapshot(node: Repository) -> dict[str, bytes]:
 
 def carry_out(node: Repository, clock: FakeClock) -> bool:
     """Have a node do its part, as its background task does."""
-    purging = Purging(node, Collector(node, clock), clock, lambda: None)
+    purging = PurgeWorker(node, Collector(node, clock), clock, lambda: None)
     return any(purging.carry_out() for _ in range(4))
 
 
@@ -314,7 +314,9 @@ def test_it_goes_on_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) 
         snapshot(node, "monday")
         purge(node)
     for step in ("Repository.forget", "remove_purged_versions", "Collector.run"):
-        crash = patch(f"{Purging.__module__}.{step}", side_effect=UnavailableError("it ends here"))
+        crash = patch(
+            f"{PurgeWorker.__module__}.{step}", side_effect=UnavailableError("it ends here")
+        )
         with closing(open_repository(tmp_path, 1, clock)) as node:
             with crash, pytest.raises(UnavailableError, match="ends here"):
                 carry_out(node, clock)
@@ -332,7 +334,7 @@ def test_a_node_that_stops_before_its_packs_are_rewritten_has_not_done_its_part(
     collector.run = partial(
         collector.run, progress=lambda step, *_: step == "compacting" and collector.stop()
     )
-    purging = Purging(here, collector, clock, lambda: None)
+    purging = PurgeWorker(here, collector, clock, lambda: None)
     with suppress(UnavailableError):
         any(purging.carry_out() for _ in range(4))
     assert carry_out(here, clock)
@@ -372,7 +374,7 @@ def test_later_snapshots_of_others_cause_no_further_collection(
     Members(here).write([1, 2, 3])  # the third is away, so the purge stays open
     exchange(here, there)
     purge(here)
-    purging = Purging(here, Collector(here, clock), clock, lambda: None)
+    purging = PurgeWorker(here, Collector(here, clock), clock, lambda: None)
     while not purging.carry_out():
         pass
     pull(there, here)

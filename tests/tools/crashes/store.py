@@ -27,7 +27,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.tasks import ScheduleStore, CronItem, TaskStore
+from aeorsync.storage.records.tasks import CronItem, ScheduleStore, TaskStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore as restoring
 from aeorsync.storage.snapshots import snapshots
