@@ -21,8 +21,8 @@ from aeorsync.folder.model.options import DeleteLimit
     ],
 )
 def test_a_delete_limit_allows_a_count_or_percentage_of_deletions(
-    text: str, deleted: int, known: int, allowed: bool
-) -> None:  # noqa: FBT001
+    text: str, deleted: int, known: int, *, allowed: bool
+) -> None:
     limit = DeleteLimit.parse(text)
     assert limit.allows(deleted, known) is allowed
     assert str(limit) == text
