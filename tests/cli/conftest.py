@@ -1,4 +1,4 @@
-"""Somebody who calls commands that need no node."""
+"""A fixture that runs CLI commands that need no node."""
 
 import io
 import logging
@@ -22,9 +22,10 @@ Call = Callable[..., Any]
 def aeorsync(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Iterator[Call]:
-    """Runs a command in this process, at home in ``tmp_path``; returns its ``out`` and ``err``.
+    """Run a command in this process, with its configuration and state in ``tmp_path``.
 
-    It has to end with ``code``; with any but 0 if that is None.
+    The result has ``out`` and ``err``. The command must exit with ``code``, or with any nonzero
+    code if ``code`` is None.
     """
     for name in [name for name in os.environ if name.startswith("AEORSYNC_")]:
         monkeypatch.delenv(name)

@@ -1,4 +1,4 @@
-"""Sizes and times as people type them."""
+"""Parsing of the sizes and times that users type."""
 
 from datetime import datetime, timedelta
 
@@ -73,7 +73,7 @@ def test_an_invalid_time_error_names_its_flag(text: str) -> None:
 
 @pytest.fixture
 def noon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is noon of Tuesday, 22 December 2026."""
+    """Set the clock to noon on Tuesday, 22 December 2026."""
     now = datetime(2026, 12, 22, 12).astimezone().timestamp() * 1000
     monkeypatch.setattr(amounts, "SystemClock", lambda: FakeClock(int(now)))
 

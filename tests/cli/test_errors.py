@@ -1,4 +1,4 @@
-"""What went wrong is told in a line; whoever says --json gets it as an object, too."""
+"""Errors are printed as one line, and also as a JSON object with --json."""
 
 import json
 import os
@@ -19,11 +19,11 @@ from tests.cli.conftest import Call
 from tests.support.ports import NOBODY
 
 NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
-"""They print something else than facts."""
+"""Commands whose output is not structured data."""
 
 
 def leaves(name: str, command: Any) -> Iterator[tuple[str, Any]]:
-    """All commands below one, by the words that call them."""
+    """Yield all leaf commands below a command, with their full names."""
     below = getattr(command, "commands", {})
     if not below:
         yield name, command
@@ -52,7 +52,7 @@ def test_all_reporting_commands_accept_json() -> None:
 def test_an_error_is_an_object_for_programs_and_a_line_for_people(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    """No server answers, and no data is where it is looked for."""
+    """No server is reachable, and the data folder does not exist."""
     monkeypatch.setenv("AEORSYNC_URL", NOBODY)
     words = name.split()
     for parameter in COMMANDS[name].params:

@@ -1,4 +1,4 @@
-"""Commands start fast: each loads what it needs, and the list of them loads none."""
+"""Commands start fast: each imports only what it needs, and the command list imports none."""
 
 import os
 import pkgutil
@@ -30,9 +30,9 @@ SLOW = {
     "textual",
     "uvloop",
 }
-"""What a command that asks a server one question has no use for."""
+"""Modules that a command with a single request to a server must not import."""
 KEEPS = {"aeorsync.folder", "sqlite3", "uvloop"}
-"""What who keeps a folder cannot do without."""
+"""Slow modules that syncing a folder requires."""
 HTTP = {"aeorsync.client", "asyncio", "httpx", "ssl"}
 COMPLETION = {"_AEORSYNC_COMPLETE": "complete_bash", "COMP_CWORD": "2"}
 PROFILED = {"PYTHONPROFILEIMPORTTIME": "1", "AEORSYNC_URL": NOBODY}

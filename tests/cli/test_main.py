@@ -1,4 +1,4 @@
-"""`aeorsync start` around a server that only plays: settings, exit codes, errors."""
+"""`aeorsync start` with a mock server: settings, exit codes and errors."""
 
 import runpy
 import sys
@@ -20,7 +20,7 @@ from tests.cli.conftest import Call
 
 @pytest.fixture
 def serve(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    """Stands in for running a node."""
+    """Replace the function that runs a node with a mock."""
     server = Mock(**{"run.return_value": Exit.OK}, Ready=object)
     monkeypatch.setitem(sys.modules, "aeorsync.server.node", server)
     return server.run
@@ -86,7 +86,7 @@ FLAGS = {
     "keep_versions": ("0", 0),
     "search": ("off", False),
 }
-"""What is typed for a setting, and what it means."""
+"""The command-line text of each setting, and its parsed value."""
 
 
 def test_every_flag_of_the_table_is_taken(aeorsync: Call, serve: Mock, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The signing key by hand: out to a safe place, in again, and never where it can be seen."""
+"""Export and import of the signing key, which is never printed unless requested."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A login or a logout costs no key that was not meant."""
+"""Login and logout never discard a key unintentionally."""
 
 from pathlib import Path
 from unittest.mock import AsyncMock

@@ -21,7 +21,7 @@ from tests.support.repositories import entry_at, files, open_repository, put, ta
 
 
 def damage(data: Path) -> None:
-    """Turn a bit of ``/b.txt``."""
+    """Flip one bit of ``/b.txt`` in its pack file."""
     pack = next((data / "packs").glob("*.pack"))
     body = bytearray(pack.read_bytes())
     body[-3] ^= 1
@@ -166,7 +166,7 @@ def test_a_folder_without_a_node_is_named_and_left_as_it_is(
 
 
 def test_without_a_data_folder_the_error_points_to_the_api(aeorsync: Call, tmp_path: Path) -> None:
-    # So looks the folder of a process whose data is in a shared store.
+    # This is the data folder of a node that uses a shared store.
     (tmp_path / "lock").touch()
     (tmp_path / "ledger.sqlite3").touch()
     for command in (("gc",), ("verify",), ("export", tmp_path / "file")):

@@ -1,4 +1,4 @@
-"""`aeorsync move` as a user calls it; a folder of this machine stands for the bucket."""
+"""`aeorsync move` as a user calls it, with a local directory in place of the bucket."""
 
 import json
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ def conninfo() -> Iterator[str]:
 
 @pytest.fixture
 def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsync: Call) -> Call:
-    """Runs the command in this process, and returns what it tells a program."""
+    """Return a function that runs the command in this process and returns its output."""
     (tmp_path / "bucket").mkdir()
     monkeypatch.setattr(opening, "connect", lambda _: LocalStore(tmp_path / "bucket"))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
@@ -49,7 +49,7 @@ def move(conninfo: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, aeorsyn
 
 
 def facts(node: NodeProcess) -> list[Any]:
-    """What a node says of itself and of what it has."""
+    """Return a node's ID, files, snapshots and keys, as its API reports them."""
     paths = ("/files/?depth=-1&limit=1000", "/versions/snapshots", "/auth/keys/admin")
     with node.client() as client:
         answers = [client.get(path).raise_for_status().json() for path in paths]

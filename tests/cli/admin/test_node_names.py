@@ -1,4 +1,4 @@
-"""A node is found only by something that it has."""
+"""A node name matches only fields that the node has."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Words that a person types, and the rules they come to."""
+"""Conversion of command-line access options into key rules."""
 
 import pytest
 from hypothesis import given

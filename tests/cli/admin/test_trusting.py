@@ -18,7 +18,7 @@ OLD, NEW = (CertificateAuthority(SigningKey(letter * 32)).certificate for letter
 
 
 class Server:
-    """What a server shows, and what somebody at the terminal is asked about it."""
+    """A fake server's certificate, and the confirmation prompts shown about it."""
 
     shown: str | None = OLD
     is_trusted = False

@@ -1,4 +1,4 @@
-"""One look at a cluster says who is there, who lags and what somebody has to do."""
+"""The cluster overview shows which nodes are up, which lag, and what needs action."""
 
 from typing import Any
 from unittest.mock import Mock

@@ -1,4 +1,4 @@
-"""What ``aeorsync top`` tells before it does what cannot be undone."""
+"""The warnings that ``aeorsync top`` shows before irreversible actions."""
 
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

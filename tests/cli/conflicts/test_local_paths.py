@@ -1,4 +1,4 @@
-"""A file of a kept folder stands for its path on the server, and for one of its versions."""
+"""A file in a synced folder maps to its path on the server and to one of its versions."""
 
 from pathlib import Path
 

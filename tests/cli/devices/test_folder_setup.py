@@ -1,4 +1,4 @@
-"""A folder that is synced has a login, and takes none from others."""
+"""Setting up a synced folder stores a login without replacing those of other folders."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A service finds its settings, and takes nothing from what else the user has set up."""
+"""An installed service finds its settings, and the user's own configuration is kept."""
 
 import plistlib
 import shutil

@@ -1,4 +1,4 @@
-"""An installed service is restarted for every cause that can pass, and gets what it needs."""
+"""An installed service restarts after every transient failure and gets its environment."""
 
 import asyncio
 import re

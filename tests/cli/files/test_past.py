@@ -1,4 +1,4 @@
-"""``aeorsync history`` and ``restore`` at the edges of what a node answers."""
+"""``aeorsync history`` and ``restore`` with unusual responses from a node."""
 
 import json
 import time

@@ -1,4 +1,4 @@
-"""``aeorsync purge --status`` tells how far each node is."""
+"""``aeorsync purge --status`` shows the progress of each node."""
 
 from aeorsync.cli.files import purge
 

@@ -1,4 +1,4 @@
-"""One ``aeorsync restore`` of a local path leaves the server and this disk as they were."""
+"""One ``aeorsync restore`` of a local path restores both the server and the local disk."""
 
 import json
 import os
@@ -94,7 +94,7 @@ def laptop(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Make:
-    """Makes computers that have synced the same new folder of the server."""
+    """Return a factory of computers that have synced the same new remote folder."""
     monkeypatch.setenv("AEORSYNC_URL", node.url)
     monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
     monkeypatch.setenv("AEORSYNC_PASSPHRASE", "correct horse battery")

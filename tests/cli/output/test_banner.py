@@ -1,4 +1,4 @@
-"""What a new user reads when a node is ready."""
+"""The banner that is printed when a node is ready."""
 
 import os
 from pathlib import Path

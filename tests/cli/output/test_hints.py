@@ -1,4 +1,4 @@
-"""Whoever does not get on is told the next step, by the logins there are."""
+"""Error hints suggest the next step, depending on the stored logins."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Tables of what a node tells."""
+"""Tables that display a node's responses."""
 
 from rich.console import Console
 
@@ -31,7 +31,7 @@ def test_a_filter_from_before_that_no_path_can_match_is_marked() -> None:
 
 def test_an_unreachable_peer_shows_its_number_of_attempts() -> None:
     status = {"last_error": "refused", "consecutive_failures": 3, "last_attempt_at": 1}
-    status["total_syncs"] = 500  # most of them went well, before it was away
+    status["total_syncs"] = 500  # most succeeded before the peer went offline
     away = {**PEER, "state": "disconnected", "sync_paths": None, "sync_status": status}
     shown = printed(peers_table([away]))
     assert "tried 3 times, last" in shown

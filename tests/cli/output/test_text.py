@@ -1,4 +1,4 @@
-"""What people see is bounded and cannot act on their terminals."""
+"""Text output is bounded and cannot send control sequences to the terminal."""
 
 import io
 

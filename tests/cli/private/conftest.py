@@ -33,6 +33,6 @@ def diary(client, root):
 
 @pytest.fixture
 def here(run, tmp_path):
-    """Where the commands run."""
+    """The working directory of the commands."""
     assert run
     return tmp_path / "here"

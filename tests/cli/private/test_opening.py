@@ -1,4 +1,4 @@
-"""The commands about files open a private folder by themselves, and tell nodes nothing of it."""
+"""File commands open a private folder automatically and send no plaintext to nodes."""
 
 import shutil
 from random import Random

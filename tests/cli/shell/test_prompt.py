@@ -1,4 +1,4 @@
-"""Typed lines are remembered, but never a secret, and not without end."""
+"""The shell history has a maximum size and never stores secrets."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The shell knows the commands from their own table, and completes the word at the cursor."""
+"""The shell uses the CLI's command table and completes the word at the cursor."""
 
 import io
 import shlex

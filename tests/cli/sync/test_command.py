@@ -1,4 +1,4 @@
-"""`aeorsync sync` around a session that only plays: words, exit codes, notes."""
+"""`aeorsync sync` with a fake session: messages, exit codes and status records."""
 
 import asyncio
 import errno
@@ -52,7 +52,7 @@ Play = Callable[["Session", Report], Awaitable[Outcome]]
 
 
 class Session:
-    """Stands in for `FolderSync`; a test writes its play."""
+    """A fake `FolderSync`, whose behavior a test sets in ``play``."""
 
     play: Play
     standing = Status()
@@ -89,12 +89,12 @@ class Session:
 async def meet(
     places: FolderRegistry, folder: SyncFolder, *_: object, **__: object
 ) -> tuple[FolderRecord, str]:
-    """Stands in for asking a server who it is."""
+    """Replace the request for the server's cluster ID."""
     return places.find_or_new(folder.local, folder.remote.url, folder.remote.path), ""
 
 
 async def no_root(*_: object) -> None:
-    """Stands in for asking a server whether a path is private."""
+    """Replace the request that checks whether a path is private."""
 
 
 def plays(outcome: Outcome, *told: events.Event) -> Play:

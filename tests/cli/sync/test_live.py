@@ -1,4 +1,4 @@
-"""What a terminal shows while folders are kept."""
+"""The terminal output while folders are synced."""
 
 import io
 import json

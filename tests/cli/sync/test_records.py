@@ -1,4 +1,4 @@
-"""`aeorsync sync forget`: what is known of a folder goes, its files stay."""
+"""`aeorsync sync forget` deletes a folder's records and keeps its files."""
 
 from collections.abc import Iterator
 from pathlib import Path

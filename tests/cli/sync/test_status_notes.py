@@ -1,4 +1,4 @@
-"""How a folder stands is noted no later than anybody is told."""
+"""A folder's status record is written before its state is reported to the user."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""What a watcher tells."""
+"""The changes that the file system watcher reports."""
 
 import asyncio
 import errno
@@ -26,7 +26,7 @@ OFTEN = WatchTiming(quiet=0.03, rescan=100.0, poll=0.05)
 async def watching(
     root: SafeRoot, pace: WatchTiming = SLOW, says: str = ""
 ) -> AsyncIterator[Watch]:
-    """Watch all but ``skipped``; one trouble is told if it ``says`` something, else none."""
+    """Watch all paths except ``skipped``. Expect one problem that contains ``says``, if given."""
     troubles: list[Problem] = []
     async with Watch(
         root, lambda: lambda path, **_: path == "skipped", troubles.append, pace
@@ -36,7 +36,7 @@ async def watching(
 
 
 async def told(watch: Watch, *paths: str) -> set[str]:
-    """Read until all of these were told."""
+    """Read changes until all the given paths have been reported."""
     found: set[str] = set()
     async with asyncio.timeout(10):
         while not found >= set(paths):
