@@ -58,7 +58,7 @@ def write(root: SafeRoot, path: str, text: str = "x") -> None:
     (root.path / path).write_text(text)
 
 
-async def test_every_kind_of_change_is_told(root: SafeRoot) -> None:
+async def test_every_kind_of_change_is_reported(root: SafeRoot) -> None:
     write(root, "old/file")
     async with watching(root) as watch:
         write(root, "file")
@@ -79,7 +79,7 @@ async def test_every_kind_of_change_is_told(root: SafeRoot) -> None:
         await told(watch, "moved")
 
 
-async def test_nothing_outside_is_watched_and_nothing_of_ours_is_told(
+async def test_outside_paths_temporary_files_and_ignored_paths_are_not_reported(
     root: SafeRoot, tmp_path: Path
 ) -> None:
     (tmp_path / "outside").mkdir()
@@ -91,7 +91,7 @@ async def test_nothing_outside_is_watched_and_nothing_of_ours_is_told(
         assert await quiet(watch)
 
 
-async def test_folders_that_move_away_are_watched_no_more_and_the_others_are(
+async def test_only_directories_that_move_out_of_the_folder_stop_being_watched(
     root: SafeRoot,
 ) -> None:
     for name in ("gone/a/b", "kept/a/b", "gone2"):
@@ -110,7 +110,7 @@ async def test_folders_that_move_away_are_watched_no_more_and_the_others_are(
             await told(watch, name)
 
 
-async def test_a_folder_is_watched_once_it_may_be_read(root: SafeRoot) -> None:
+async def test_a_directory_is_watched_once_it_becomes_readable(root: SafeRoot) -> None:
     write(root, "closed/deep/file")
     (root.path / "closed").chmod(0)
     walk = SafeRoot.walk
@@ -128,7 +128,7 @@ async def test_a_folder_is_watched_once_it_may_be_read(root: SafeRoot) -> None:
             await told(watch, "closed/deep/file")
 
 
-async def test_of_names_that_are_not_utf_8_the_folder_that_holds_them_is_told(
+async def test_a_non_utf_8_name_is_reported_as_its_parent_directory(
     root: SafeRoot,
 ) -> None:
     (root.path / "in").mkdir()
@@ -148,7 +148,7 @@ async def test_of_names_that_are_not_utf_8_the_folder_that_holds_them_is_told(
         assert await told(watch, "in/good/file") == {"in/good/file"}
 
 
-async def test_a_file_that_stays_open_is_told_once_it_is_still_or_every_few_seconds(
+async def test_an_open_file_is_reported_when_idle_or_every_few_seconds(
     root: SafeRoot,
 ) -> None:
     async def write_on() -> None:
@@ -167,7 +167,7 @@ async def test_a_file_that_stays_open_is_told_once_it_is_still_or_every_few_seco
             writing.cancel()
 
 
-async def test_a_few_paths_are_told_sooner_than_many(root: SafeRoot) -> None:
+async def test_a_few_paths_are_reported_sooner_than_many(root: SafeRoot) -> None:
     async with watching(
         root, WatchTiming(quiet=60.0, few=0.02, rescan=100.0, poll=100.0)
     ) as watch:
@@ -178,7 +178,7 @@ async def test_a_few_paths_are_told_sooner_than_many(root: SafeRoot) -> None:
         assert await quiet(watch)
 
 
-async def test_a_closed_file_is_told_at_once_and_what_may_be_half_of_a_save_waits(
+async def test_a_closed_file_is_reported_immediately_and_a_partial_save_waits(
     root: SafeRoot,
 ) -> None:
     write(root, "file")
@@ -195,7 +195,7 @@ async def test_a_closed_file_is_told_at_once_and_what_may_be_half_of_a_save_wait
         assert await quiet(watch)
 
 
-async def test_a_new_file_that_replaces_another_is_told_at_once(root: SafeRoot) -> None:
+async def test_a_new_file_that_replaces_another_is_reported_immediately(root: SafeRoot) -> None:
     write(root, "file")
     async with watching(root, PATIENT) as watch:
         for text in ("y", "z"):
@@ -209,7 +209,7 @@ async def test_a_new_file_that_replaces_another_is_told_at_once(root: SafeRoot) 
         assert await quiet(watch)
 
 
-async def test_very_much_at_once_is_the_whole_folder(
+async def test_too_many_changes_request_a_full_scan(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watch_module, "MAX_PATHS", 50)
@@ -221,7 +221,7 @@ async def test_very_much_at_once_is_the_whole_folder(
                 pass
 
 
-async def test_a_kernel_that_lost_count_means_the_whole_folder(
+async def test_an_inotify_queue_overflow_requests_a_full_scan(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = inotify.read
@@ -236,7 +236,7 @@ async def test_a_kernel_that_lost_count_means_the_whole_folder(
         assert await watch.changed() is None
 
 
-async def test_who_is_stopped_while_the_folders_are_walked_leaves_no_thread(
+async def test_cancelling_during_the_directory_walk_leaves_no_thread(
     root: SafeRoot,
 ) -> None:
     write(root, "slow/file")
@@ -269,7 +269,7 @@ UNSEEN = {
 
 
 @pytest.mark.parametrize("why", UNSEEN)
-async def test_where_changes_may_go_unseen_it_looks_often_and_names_a_limit_that_is_to_blame(
+async def test_without_reliable_inotify_the_watcher_polls_and_names_any_limit_reached(
     root: SafeRoot, monkeypatch: pytest.MonkeyPatch, why: str
 ) -> None:
     *fault, limit = UNSEEN[why]
