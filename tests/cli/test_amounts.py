@@ -26,7 +26,7 @@ from tests.support.clock import FakeClock
         ("2T", 2_000_000_000_000),
     ],
 )
-def test_a_size_has_a_unit_or_none(text: str, size: int) -> None:
+def test_sizes_are_parsed_with_or_without_a_unit(text: str, size: int) -> None:
     assert parse_size(text, "--larger") == size
 
 
@@ -49,12 +49,12 @@ def test_an_invalid_size_error_names_its_flag(text: str) -> None:
         ("1y", timedelta(days=365)),
     ],
 )
-def test_a_time_may_be_how_long_ago_it_was(text: str, ago: timedelta) -> None:
+def test_relative_times_are_parsed(text: str, ago: timedelta) -> None:
     told = parse_moment(text, "--newer") / 1000
     assert abs(datetime.now().timestamp() - ago.total_seconds() - told) < 5  # noqa: DTZ005
 
 
-def test_a_time_may_be_a_date_of_this_machine() -> None:
+def test_dates_are_parsed_in_the_local_time_zone() -> None:
     day = datetime(2026, 12, 1).astimezone()
     assert parse_moment("2026-12-01", "--newer") == day.timestamp() * 1000
     assert parse_moment("2026-12-01 14:30", "--newer") == (day.timestamp() + 52_200) * 1000
@@ -112,13 +112,13 @@ def test_a_day_a_minute_and_a_second_have_a_beginning_and_an_end(
 
 @pytest.mark.usefixtures("noon")
 @pytest.mark.parametrize("text", ["2026-12-23", "today 12:01", "2027-01-01 00:00Z"])
-def test_what_is_still_to_come_has_no_past(text: str) -> None:
+def test_a_future_time_is_rejected(text: str) -> None:
     with pytest.raises(CommandError, match="in the future"):
         parse_moment(text, "--at", is_last=True)
 
 
 @pytest.mark.usefixtures("noon")
 @pytest.mark.parametrize("named", ["today 09:14", "yesterday 17:40", "2026-12-20 08:00"])
-def test_a_time_is_shown_in_words_that_mean_it_when_they_are_typed(named: str) -> None:
+def test_a_displayed_time_can_be_parsed_back(named: str) -> None:
     moment = parse_moment(named, "--at", is_last=True)
     assert name_moment(moment) == name_moment(moment - 59_999) == named
