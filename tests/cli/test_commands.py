@@ -18,7 +18,7 @@ class Taste:
     salt: Annotated[int, typer.Option("--salt")] = 1
 
 
-def test_the_fields_of_a_dataclass_are_options_at_the_place_of_the_parameter() -> None:
+def test_dataclass_fields_become_options_at_the_position_of_the_parameter() -> None:
     commands, cooked = Commands(), []
 
     @commands.command("cook")
@@ -37,11 +37,11 @@ def test_the_fields_of_a_dataclass_are_options_at_the_place_of_the_parameter() -
     assert (done.exit_code, cooked) == (0, [("soup", True, Taste(salt=3), 2)])
 
 
-def test_a_key_that_was_given_does_not_get_into_messages() -> None:
+def test_the_repr_of_a_caller_hides_the_key() -> None:
     assert "aeor_k_1" not in repr(Caller(key="aeor_k_1"))
 
 
-def test_a_key_that_is_given_in_a_shell_goes_to_the_server_of_that_shell() -> None:
+def test_a_key_given_in_a_shell_is_used_with_the_server_of_that_shell() -> None:
     token = usual.set(Server("http://a:1", "first"))
     found = [one.node for one in (Server(), Server(key="other"), Server("http://b:1"))]
     usual.reset(token)
