@@ -49,7 +49,7 @@ def test_all_reporting_commands_accept_json() -> None:
 
 
 @pytest.mark.parametrize("name", [n for n, command in COMMANDS.items() if takes_json(command)])
-def test_an_error_is_an_object_for_programs_and_a_line_for_people(
+def test_an_error_is_printed_as_json_on_stdout_and_as_text_on_stderr(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """No server is reachable, and the data folder does not exist."""
@@ -71,7 +71,7 @@ def test_usage_errors_are_reported_as_json(aeorsync: Call) -> None:
     assert "--frob" in error["message"]
 
 
-def test_an_error_that_no_program_reads_is_still_told_to_people(tmp_path: Path) -> None:
+def test_an_error_reaches_stderr_when_stdout_is_a_closed_pipe(tmp_path: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     done = subprocess.run(
@@ -86,7 +86,7 @@ def test_an_error_that_no_program_reads_is_still_told_to_people(tmp_path: Path) 
     assert (done.returncode, done.stderr) == (12, "error: there is no profile none\n")
 
 
-def test_output_to_a_full_disk_is_told_as_that() -> None:
+def test_output_to_a_full_disk_is_reported_as_a_write_error() -> None:
     command = [sys.executable, "-m", "aeorsync", "hash", __file__]
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
@@ -138,7 +138,7 @@ def test_an_empty_name_is_not_the_whole_working_folder(aeorsync: Call) -> None:
     assert "empty" in aeorsync("put", "", "/public/", "--url", NOBODY, code=Exit.USAGE).err
 
 
-def test_ctrl_c_has_its_exit_code_while_a_node_leaves(
+def test_ctrl_c_during_cluster_leave_exits_with_the_interrupted_code(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = {"node_id": 1, "lines": [], "done": False, "problem": None, "files": 0}
@@ -148,7 +148,7 @@ def test_ctrl_c_has_its_exit_code_while_a_node_leaves(
     assert "--stay" in aeorsync("cluster", "leave", "--url", NOBODY, code=Exit.INTERRUPTED).err
 
 
-def test_a_node_that_was_killed_gives_invite_an_exit_code_of_the_list(
+def test_invite_exits_with_a_documented_code_if_its_node_is_killed(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
