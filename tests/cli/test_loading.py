@@ -88,7 +88,7 @@ def test_completing_a_path_loads_what_it_needs() -> None:
     assert not names & (SLOW | {"aeorsync.client.calls.writing", "aeorsync.client.calls.syncing"})
 
 
-def test_the_list_says_of_each_command_what_its_own_help_says() -> None:
+def test_the_command_list_shows_the_summary_from_the_help_of_each_command() -> None:
     declared = {}
     for found in pkgutil.walk_packages(cli.__path__, "aeorsync.cli."):
         module = import_module(found.name)
