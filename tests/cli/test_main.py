@@ -89,7 +89,7 @@ FLAGS = {
 """The command-line text of each setting, and its parsed value."""
 
 
-def test_every_flag_of_the_table_is_taken(aeorsync: Call, serve: Mock, tmp_path: Path) -> None:
+def test_every_flag_in_the_settings_table_is_accepted(aeorsync: Call, serve: Mock, tmp_path: Path) -> None:
     (tmp_path / "node.toml").write_text("")
     texts = {"store": "embedded", "postgres": "", "s3": "", "own_url": "", "tls": "off"}
     texts |= {"config": "node.toml"} | {name: text for name, (text, _) in FLAGS.items()}
@@ -114,7 +114,7 @@ def test_the_exit_code_of_the_server_is_that_of_the_process(aeorsync: Call, serv
         (NotFoundError("the folder is in use by process 7"), Exit.FAILED),
     ],
 )
-def test_an_error_we_know_is_one_line_and_its_exit_code(
+def test_a_known_error_prints_one_line_and_sets_its_exit_code(
     aeorsync: Call, serve: Mock, error: Exception, code: int
 ) -> None:
     serve.side_effect = error
@@ -123,31 +123,31 @@ def test_an_error_we_know_is_one_line_and_its_exit_code(
     assert output.out == ""
 
 
-def test_an_error_cannot_act_on_the_terminal_or_tell_a_key(aeorsync: Call, serve: Mock) -> None:
+def test_errors_escape_control_characters_and_mask_keys(aeorsync: Call, serve: Mock) -> None:
     serve.side_effect = StartupError("[red]a\x1b[2J\nb[/red] aeor_k_0123", Exit.FAILED)
     assert (
         aeorsync("start", code=Exit.FAILED).err == "error: [red]a\\x1b[2J\\nb[/red] aeor_k_***\n"
     )
 
 
-def test_a_setting_that_cannot_be_used_is_one_line(aeorsync: Call) -> None:
+def test_an_invalid_setting_prints_a_one_line_error(aeorsync: Call) -> None:
     lines = aeorsync("start", "--port", "x", code=Exit.CONFIG).err.splitlines()
     assert lines == ["error: --port: 'x' is not a whole number from 0 to 65535"]
 
 
-def test_a_bug_is_called_one_and_shows_no_traceback(aeorsync: Call, serve: Mock) -> None:
+def test_an_unexpected_error_is_reported_as_a_bug_without_a_traceback(aeorsync: Call, serve: Mock) -> None:
     serve.side_effect = ValueError("oh")
     logged, told = aeorsync("start", code=Exit.FAILED).err.splitlines()
     assert "unexpected error" in logged
     assert told == "error: ValueError: oh (this is a bug; set AEORSYNC_DEBUG=1 for a traceback)"
 
 
-def test_a_file_that_may_not_be_written_is_no_bug(aeorsync: Call, serve: Mock) -> None:
+def test_a_permission_error_is_not_reported_as_a_bug(aeorsync: Call, serve: Mock) -> None:
     serve.side_effect = PermissionError(13, "Permission denied", "/unit")
     assert aeorsync("start", code=Exit.FAILED).err == "error: /unit: Permission denied\n"
 
 
-def test_a_bug_shows_its_traceback_when_asked(
+def test_a_bug_shows_its_traceback_in_debug_mode(
     aeorsync: Call, serve: Mock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     serve.side_effect = ValueError("oh")
