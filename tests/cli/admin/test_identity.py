@@ -41,7 +41,7 @@ def key(aeorsync: Call) -> Call:
     return partial(aeorsync, "key")
 
 
-def test_what_was_exported_can_be_imported_elsewhere(
+def test_an_exported_key_can_be_imported_into_another_data_folder(
     key: Call, folder: DataFolder, tmp_path: Path
 ) -> None:
     target, other = tmp_path / "safe.key", tmp_path / "other"
@@ -69,7 +69,7 @@ def test_an_export_overwrites_nothing(key: Call, folder: DataFolder, file: Path)
     assert file.read_text() == NEW.to_text() + "\n"
 
 
-def test_a_key_is_replaced_only_when_somebody_agrees(
+def test_replacing_a_key_requires_confirmation(
     key: Call, folder: DataFolder, file: Path
 ) -> None:
     key("import", file, "-D", folder.path, code=Exit.USAGE)
@@ -88,7 +88,7 @@ def test_import_lists_what_becomes_invalid_and_cancels_a_pending_join(
     assert folder.granted() is None
 
 
-def test_the_same_key_again_changes_nothing_and_asks_nobody(
+def test_importing_the_same_key_needs_no_confirmation(
     key: Call, folder: DataFolder, file: Path
 ) -> None:
     file.write_text(OLD.to_text())
@@ -102,7 +102,7 @@ def test_a_key_can_be_read_from_standard_input(key: Call, folder: DataFolder) ->
     assert folder.kept_key() == NEW
 
 
-def test_while_a_node_runs_its_key_stays(key: Call, folder: DataFolder, file: Path) -> None:
+def test_import_is_refused_while_the_node_is_running(key: Call, folder: DataFolder, file: Path) -> None:
     with closing(open_repository(folder.path)):
         key("import", file, "-D", folder.path, "-y", code=Exit.DATA_LOCKED)
     assert folder.kept_key() == OLD
