@@ -30,7 +30,7 @@ def stored() -> dict[str, str | None]:
     return {one.name: one.key for one in Profiles.find().all()}
 
 
-def test_the_profile_that_commands_use_is_the_one_that_is_stored_and_forgotten(
+def test_login_and_logout_use_the_profile_from_the_environment(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     aeorsync("logout", "--profile", "", code=Exit.CONFIG)
@@ -41,7 +41,7 @@ def test_the_profile_that_commands_use_is_the_one_that_is_stored_and_forgotten(
     assert stored() == {"default": "first"}
 
 
-def test_a_login_to_another_server_leaves_the_first_its_key_and_its_folders(
+def test_a_login_to_another_server_keeps_the_first_key_for_its_folders(
     aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     file, local = folders.find(None), tmp_path_factory.mktemp("notes")
@@ -78,7 +78,7 @@ def test_folders_keep_their_login_when_the_same_key_is_stored_for_another_node(
     assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
 
 
-def test_going_back_and_forth_sets_a_key_aside_once_and_logout_tells_of_the_copy(
+def test_alternating_logins_keep_one_backup_profile_and_logout_mentions_it(
     aeorsync: Call,
 ) -> None:
     for _ in range(2):
@@ -89,7 +89,7 @@ def test_going_back_and_forth_sets_a_key_aside_once_and_logout_tells_of_the_copy
     assert not aeorsync("logout", "--profile", "a.example").err
 
 
-def test_the_advice_for_a_refused_key_renews_the_login_that_has_it(aeorsync: Call) -> None:
+def test_the_advice_for_a_refused_key_names_the_profile_that_has_it(aeorsync: Call) -> None:
     aeorsync("login", B, give=b"second")
     assert hints.access_revoked(target(B, None)).endswith(f"aeorsync login {B}")
     node = target(A, None)
@@ -97,10 +97,10 @@ def test_the_advice_for_a_refused_key_renews_the_login_that_has_it(aeorsync: Cal
         assert advice.endswith(f"aeorsync login {A} --profile a.example")
 
 
-def test_an_empty_url_gets_no_key(aeorsync: Call) -> None:
+def test_login_with_an_empty_url_stores_no_key(aeorsync: Call) -> None:
     aeorsync("login", "", give=b"second", code=Exit.CONFIG)
     assert stored() == {"default": "first"}
 
 
-def test_an_empty_key_alone_leaves_the_login_in_use() -> None:
+def test_an_empty_key_falls_back_to_the_stored_login() -> None:
     assert Server(key="").node.key == "first"
