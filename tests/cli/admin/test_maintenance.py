@@ -61,7 +61,7 @@ def test_verify_has_an_exit_code_of_its_own_for_damage(aeorsync: Call, data: Pat
     assert "1 quarantined" in people.out
 
 
-def test_a_damaged_path_is_told_whole_and_with_its_snapshot(
+def test_a_damaged_path_is_printed_in_full_with_its_snapshot(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = f"/{'long/' * 20}name"
@@ -104,7 +104,7 @@ def test_export_and_import_carry_everything_over(
     repository.close()
 
 
-def test_a_patch_says_that_it_lacks_a_deletion(aeorsync: Call, data: Path) -> None:
+def test_a_patch_export_reports_an_omitted_deletion(aeorsync: Call, data: Path) -> None:
     with closing(open_repository(data)) as repository:
         take_snapshot(repository, "monday")
         remove(repository, "/b.txt")
@@ -113,7 +113,7 @@ def test_a_patch_says_that_it_lacks_a_deletion(aeorsync: Call, data: Path) -> No
     assert "omits 1 deletion that" in done.out
 
 
-def test_a_torn_file_is_named_and_has_an_exit_code_of_its_own(
+def test_a_truncated_export_file_is_named_and_has_its_own_exit_code(
     aeorsync: Call, data: Path, tmp_path: Path
 ) -> None:
     file = tmp_path / "all.export"
@@ -134,14 +134,14 @@ def test_a_damaged_file_stops_an_export(aeorsync: Call, data: Path, tmp_path: Pa
 
 
 @pytest.mark.parametrize("command", [["gc"], ["verify"], ["export", "x"], ["import", __file__]])
-def test_a_folder_in_use_is_left_alone(aeorsync: Call, data: Path, command: list[str]) -> None:
+def test_a_data_folder_in_use_is_refused(aeorsync: Call, data: Path, command: list[str]) -> None:
     lock = FolderLock(data)
     done = aeorsync(*command, "-D", data, code=4)
     assert "stop it first" in done.err
     lock.release()
 
 
-def test_a_snapshot_that_is_not_there_has_the_exit_code_for_that(
+def test_a_missing_snapshot_exits_with_not_found(
     aeorsync: Call, data: Path
 ) -> None:
     done = aeorsync(
@@ -154,7 +154,7 @@ def test_a_snapshot_that_is_not_there_has_the_exit_code_for_that(
     "words",
     ["verify", "gc", "export all.export", "key export -o new.key", "emergency-reset --yes"],
 )
-def test_a_folder_without_a_node_is_named_and_left_as_it_is(
+def test_a_folder_without_node_data_is_named_and_left_unchanged(
     aeorsync: Call, tmp_path: Path, words: str
 ) -> None:
     (tmp_path / "other").mkdir()
