@@ -42,7 +42,7 @@ def test_no_options_give_no_rules() -> None:
     assert Rules([]).stated() == []
 
 
-def test_a_folder_is_itself_and_all_that_is_in_it() -> None:
+def test_a_folder_rule_covers_the_folder_and_its_contents() -> None:
     may = access(read=["docs"])
     assert [may.flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == ["-r--l---"] * 3
     assert [may.flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
@@ -51,7 +51,7 @@ def test_a_folder_is_itself_and_all_that_is_in_it() -> None:
     assert access(read=["/"]).flags("/a/b") == "-r--l---"
 
 
-def test_the_more_exact_path_counts() -> None:
+def test_the_more_specific_path_wins() -> None:
     may = access(write=["docs"], read=["docs/fixed"], deny=["docs/fixed/private"])
     assert may.flags("/docs/a") == "crudl---"
     assert may.flags("/docs/fixed/a") == "-r--l---"
@@ -59,7 +59,7 @@ def test_the_more_exact_path_counts() -> None:
     assert access(deny=["docs"], read=["docs/public"]).flags("/docs/public/a") == "-r--l---"
 
 
-def test_of_one_path_the_stricter_word_counts() -> None:
+def test_the_stricter_option_wins_for_the_same_path() -> None:
     assert access(write=["a"], read=["a"], deny=["a"]).flags("/a") == "--------"
     assert access(write=["a"], read=["a"]).flags("/a") == "-r--l---"
 
@@ -79,7 +79,7 @@ def test_an_invalid_path_is_rejected(path: str) -> None:
 
 
 @given(NAMES)
-def test_a_name_means_itself_whatever_is_in_it(name: str) -> None:
+def test_special_characters_in_a_name_are_matched_literally(name: str) -> None:
     may = access(read=[name])
     assert may.may(f"/{name}", Op.READ)
     assert may.may(f"/{name}/x", Op.READ)
