@@ -57,7 +57,7 @@ def log_in(fingerprint: str | None = None) -> None:
     Profiles.find().save(Profile("default", ADDRESS, "k", file))
 
 
-def test_somebody_is_asked_once_and_again_when_the_authority_has_changed(server: Server) -> None:
+def test_the_user_is_prompted_once_and_again_when_the_ca_changes(server: Server) -> None:
     log_in()
     log_in()
     assert len(server.questions) == 1
@@ -70,7 +70,7 @@ def test_somebody_is_asked_once_and_again_when_the_authority_has_changed(server:
     )
 
 
-def test_where_nobody_can_be_asked_the_fingerprint_has_to_be_given(
+def test_without_a_terminal_the_fingerprint_is_required(
     server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin.isatty", lambda: False, raising=False)
@@ -84,7 +84,7 @@ def test_where_nobody_can_be_asked_the_fingerprint_has_to_be_given(
     assert server.questions == []
 
 
-def test_a_certificate_that_the_system_trusts_needs_no_question(server: Server) -> None:
+def test_a_certificate_that_the_system_trusts_needs_no_prompt(server: Server) -> None:
     server.is_trusted = True
     assert trusted_authority(ADDRESS, None) is None
     assert trusted_authority("http://nas:6830", None) is None
