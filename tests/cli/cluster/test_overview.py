@@ -94,13 +94,13 @@ def test_a_leaving_node_shows_its_progress() -> None:
     assert "beta: may be switched off" in text
 
 
-def test_nodes_without_a_link_are_shown_and_removed_ones_are_not() -> None:
+def test_unconnected_members_are_shown_and_removed_ones_are_not() -> None:
     text = seen([], [member(1), member(2, name="beta"), member(3, name="gone", removed_at=5)])
     assert "no link" in text
     assert "gone" not in text
 
 
-def test_a_node_that_is_away_for_days_may_be_lost() -> None:
+def test_removal_is_suggested_for_a_node_that_is_offline_for_over_a_day() -> None:
     hour, now = 3_600_000, SystemClock().now_ms()
     for since, is_told in ((now - hour, False), (now - 30 * hour, True)):
         gone = peer(2, name="beta", state="disconnected", presence="failed", since=since)
@@ -124,7 +124,7 @@ def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     assert "in sync" in seen([peer(2)], members, unwritten=[])
 
 
-def test_conflicts_are_told_with_the_command_that_lists_them() -> None:
+def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
     text = seen([peer(2)], [member(1), member(2)], conflict_count=1)
     assert "1 conflict to resolve" in text
     assert "aeorsync conflicts list" in text
@@ -138,7 +138,7 @@ def test_conflicts_are_told_with_the_command_that_lists_them() -> None:
         (4, "a quorum of 4 nodes is 3, so 1 may fail; with one node more, 2 may"),
     ],
 )
-def test_an_even_number_of_voters_is_worth_an_advice_where_a_quorum_counts(
+def test_an_even_number_of_voters_causes_advice_when_a_quorum_is_used(
     voters: int, advice: str
 ) -> None:
     peers = [peer(node_id) for node_id in range(2, voters + 1)]
