@@ -64,7 +64,7 @@ def test_local_files_and_conflict_copies_map_to_their_server_path(
     assert (found.note.url, found.note.profile) == ("http://h:1", None)
 
 
-def test_a_file_shows_the_version_whose_content_it_has(docs: Path) -> None:
+def test_a_local_file_is_matched_to_a_version_by_its_content(docs: Path) -> None:
     versions = [DELETED, version("v-1", b"shown"), version("v-2", b"beside")]
     shown, copy = docs / "sub/a.txt", docs / "sub" / COPY
     assert version_shown(shown, versions) == versions[1]
