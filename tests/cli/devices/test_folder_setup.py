@@ -38,7 +38,7 @@ def test_a_new_key_replaces_only_an_invalid_login(
     assert kept.key == ("new" if is_revoked else "old")
 
 
-def test_the_marks_of_a_folder_are_not_counted_among_its_files(
+def test_the_id_file_is_not_counted_among_the_files_of_a_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
