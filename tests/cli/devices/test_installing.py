@@ -65,7 +65,7 @@ def test_a_service_finds_the_list_of_folders_from_anywhere(
         ("/usr/bin/env https_proxy=http://p /old/aeorsync sync --all --watch", True),
     ],
 )
-def test_what_somebody_changed_in_a_unit_stays(
+def test_user_changes_to_a_systemd_unit_are_kept(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -92,7 +92,7 @@ def test_what_somebody_changed_in_a_unit_stays(
 
 
 @pytest.mark.parametrize("added", [[], ["--max-delete", "5"]])
-def test_what_somebody_changed_in_a_launch_agent_stays(
+def test_user_changes_to_a_launch_agent_are_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, added: list[str]
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
