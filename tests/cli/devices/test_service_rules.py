@@ -53,7 +53,7 @@ def rules(unit: Path) -> dict[str, str]:
         "aeorsync/cli/devices/aeorsync-node.service",
     ],
 )
-def test_systemd_never_gives_up_for_a_cause_that_can_pass(name: str) -> None:
+def test_systemd_always_restarts_after_a_transient_failure(name: str) -> None:
     unit = rules(ROOT / name)
     assert (unit["Restart"], unit["StartLimitIntervalSec"]) == ("on-failure", "0")
     final = set(map(int, unit["RestartPreventExitStatus"].split()))
@@ -61,7 +61,7 @@ def test_systemd_never_gives_up_for_a_cause_that_can_pass(name: str) -> None:
 
 
 @pytest.mark.parametrize("is_changed", [False, True])
-def test_the_restart_rules_of_a_released_unit_are_updated_unless_the_user_changed_them(
+def test_restart_rules_of_a_released_unit_are_updated_unless_customized(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_changed: bool
 ) -> None:
     monkeypatch.setattr(service, "_runs", lambda *_: True)
