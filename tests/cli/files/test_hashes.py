@@ -9,7 +9,7 @@ from aeorsync.cli.files.hashes import commands
 from aeorsync.cli.node_call import CommandError
 
 
-def test_files_have_the_hash_that_a_server_shows(tmp_path: Path) -> None:
+def test_hash_prints_the_blake3_hash_of_each_file(tmp_path: Path) -> None:
     long, empty = tmp_path / "long", tmp_path / "empty"
     long.write_bytes(b"x" * 3_000_000)
     empty.touch()
@@ -20,7 +20,7 @@ def test_files_have_the_hash_that_a_server_shows(tmp_path: Path) -> None:
     ]
 
 
-def test_a_name_stays_text_and_stands_behind_its_hash(tmp_path: Path) -> None:
+def test_the_file_name_is_escaped_and_printed_after_its_hash(tmp_path: Path) -> None:
     odd = tmp_path / "[red]a\nb"
     odd.write_bytes(b"a")
     said = CliRunner(env={"COLUMNS": "400"}).invoke(commands, [str(odd)])
@@ -30,7 +30,7 @@ def test_a_name_stays_text_and_stands_behind_its_hash(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("name", "code"), [("missing", 12), (".", 1)])
-def test_what_is_no_file_is_refused_by_its_name(tmp_path: Path, name: str, code: int) -> None:
+def test_a_missing_path_or_a_directory_is_refused_by_name(tmp_path: Path, name: str, code: int) -> None:
     said = CliRunner().invoke(commands, [str(tmp_path / name)])
     assert isinstance(said.exception, CommandError)
     assert said.exception.exit_code == code
