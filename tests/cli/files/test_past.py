@@ -21,7 +21,7 @@ async def test_a_preview_has_the_paths_of_all_pages() -> None:
     assert (plan.unknown, plan.changes, plan.next) == (first.unknown, second.changes, None)
 
 
-def test_the_command_that_undoes_names_its_moment_also_when_clocks_are_put_back() -> None:
+def test_the_undo_time_is_unambiguous_when_daylight_saving_time_ends() -> None:
     half_past_two = 1_761_438_600_123  # on 2025-10-26, for the first time
     try:
         with pytest.MonkeyPatch.context() as patch:
@@ -33,14 +33,14 @@ def test_the_command_that_undoes_names_its_moment_also_when_clocks_are_put_back(
         time.tzset()
 
 
-def test_a_folder_in_which_nothing_came_back_is_not_said_to_be_back(aeorsync, monkeypatch) -> None:
+def test_a_folder_with_no_restored_files_is_not_reported_as_restored(aeorsync, monkeypatch) -> None:
     answer = Undeleted(path="/docs", changed=0, missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", code=1)
     assert ("is back" in done.out, "/docs/a" in done.out) == (False, True)
 
 
-def test_a_restore_of_a_part_prints_one_object(aeorsync, monkeypatch) -> None:
+def test_a_partial_restore_prints_one_json_object(aeorsync, monkeypatch) -> None:
     answer = Undeleted(path="/docs", paths=["/docs"], missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", "--json", code=1)
