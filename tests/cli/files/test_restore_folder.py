@@ -256,7 +256,7 @@ def test_restore_releases_deletions_that_are_held_against_this_disk(laptop: Make
     assert ada.files() == {"old.txt": "old"}
 
 
-def test_restore_neither_uploads_nor_deletes_ignored_files_though_the_ignore_file_is_damaged(
+def test_restore_leaves_ignored_files_alone_despite_a_damaged_ignore_file(
     laptop: Make,
 ) -> None:
     own = {".env": "secret one", "cache/x": "secret two"}
