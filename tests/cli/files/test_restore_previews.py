@@ -64,7 +64,7 @@ def test_a_later_directory_with_hidden_files_stays_in_preview_and_restore(
     assert limited.read(f"{top}/later/inner/secret") == b"hidden"
 
 
-def test_a_file_whose_place_a_directory_with_hidden_files_took_is_listed_as_not_restored(
+def test_a_file_replaced_by_a_directory_with_hidden_files_is_not_restored(
     aeorsync: Call, limited: Client, top: str
 ) -> None:
     limited.put(f"{top}/b", b"file")
