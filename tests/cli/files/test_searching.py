@@ -4,7 +4,7 @@ from aeorsync.cli.files.searching import _lines
 from aeorsync.client.model import Entry, Match, Snippet
 
 
-def test_matches_are_marked_and_texts_stay_text() -> None:
+def test_matches_are_highlighted_and_snippets_are_escaped() -> None:
     snippet = Snippet("[red]the\x1b report, a report", [(10, 6), (20, 6)])
     path, text = _lines(Match(Entry(path="/a.txt"), 0.5, "content", snippet))
     assert path.plain == "/a.txt"
