@@ -33,14 +33,14 @@ def test_the_banner_warns_about_reachability_and_missing_encryption(
     assert "Other machines" not in shown(capsys, "127.0.0.1", "http://localhost:6830")
 
 
-def test_all_but_the_key_fits_and_the_key_is_alone_on_its_line(
+def test_the_banner_fits_80_columns_except_for_the_key_on_its_own_line(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     lines = shown(capsys, "0.0.0.0", "http://localhost:6830").splitlines()  # noqa: S104
     assert [line for line in lines if len(line) > 80] == [KEY]
 
 
-def test_whose_keys_are_valid_after_joining_is_said(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_banner_says_whether_keys_are_shared_after_joining(capsys: pytest.CaptureFixture[str]) -> None:
     where = "127.0.0.1", "http://localhost:6831"
     joined = "http://localhost:6830"
     assert "its keys are valid here too" in shown(capsys, *where, joined=joined)
