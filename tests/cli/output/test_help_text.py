@@ -14,7 +14,7 @@ GROUPS = sorted({name.partition(" ")[0] for name in COMMANDS if " " in name})
 
 
 @pytest.mark.parametrize("name", ["", *GROUPS, *COMMANDS])
-def test_a_help_fits_and_cuts_off_nothing(name: str) -> None:
+def test_help_fits_80_columns_and_shows_every_flag_in_full(name: str) -> None:
     told = CliRunner().invoke(app, [*name.split(), "--help"], env={"COLUMNS": "80"})
     assert told.exit_code == 0
     assert [line for line in told.output.splitlines() if len(line) > 80] == []
@@ -36,7 +36,7 @@ def test_an_unknown_event_kind_is_rejected() -> None:
     assert "did you mean 'entries_created'?" in str(done.exception)
 
 
-def test_a_wrong_word_is_told_in_one_line_and_names_the_help() -> None:
+def test_an_unknown_option_prints_an_error_that_points_to_the_help() -> None:
     told = CliRunner().invoke(app, ["ls", "--nope"], env={"COLUMNS": "80"})
     assert "Error: No such option: --nope" in told.output
     assert "Try 'aeorsync ls --help'" in told.output.replace("root", "aeorsync")
