@@ -9,7 +9,7 @@ from aeorsync.config.settings import DEFAULT_URL, Profile, Profiles, Target
 from aeorsync.errors import DeniedError, ReadOnlyError, UnauthorizedError
 
 
-def test_the_next_step_depends_on_what_is_stored(
+def test_the_suggested_next_step_depends_on_the_stored_logins(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
