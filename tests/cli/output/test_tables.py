@@ -24,7 +24,7 @@ def printed(*tables: object) -> str:
     return shown.get()
 
 
-def test_a_filter_from_before_that_no_path_can_match_is_marked() -> None:
+def test_an_old_filter_that_matches_no_path_is_marked() -> None:
     shown = printed(peers_table([{**PEER, "sync_paths": ["/docs/**", "photos/**"]}]))
     assert "only /docs/**, photos/** (which matches nothing)" in shown
 
@@ -37,7 +37,7 @@ def test_an_unreachable_peer_shows_its_number_of_attempts() -> None:
     assert "tried 3 times, last" in shown
 
 
-def test_texts_of_a_server_do_not_act_on_the_terminal() -> None:
+def test_control_characters_from_a_server_are_escaped_in_tables() -> None:
     evil = "\x1b[2Jx"
     peer = {**PEER, "label": evil, "sync_paths": None, "sync_status": {"last_error": evil + "!"}}
     report = {
