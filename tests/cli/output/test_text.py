@@ -16,13 +16,13 @@ def test_names_from_servers_are_shown_escaped(text: str) -> None:
     assert words.join_printable([text, "b"]).isprintable()
 
 
-def test_nothing_that_a_node_tells_acts_on_a_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_in_a_node_response_are_escaped(capsys: pytest.CaptureFixture[str]) -> None:
     told = {"items": [{"label": "\x1b[2J\x07", "count": 1}]}
     node_call.show(told, lambda reply: [Text(str(reply["items"][0]["label"]))], as_json=False)
     assert capsys.readouterr().out == "\\x1b[2J\\x07\n"
 
 
-def test_brackets_are_no_markup(capsys: pytest.CaptureFixture[str]) -> None:
+def test_brackets_are_not_interpreted_as_markup(capsys: pytest.CaptureFixture[str]) -> None:
     table = words.table("NAME")
     table.add_row(words.name("[red]a[/red]"))
     words.say(words.name("[bold]b"), table)
@@ -31,7 +31,7 @@ def test_brackets_are_no_markup(capsys: pytest.CaptureFixture[str]) -> None:
     assert "[bold]b" in shown
 
 
-def test_numbers_are_for_people() -> None:
+def test_counts_times_and_sizes_are_human_readable() -> None:
     assert words.count(1, "file") == "1 file"
     assert words.count(2_000, "file") == "2,000 files"
     assert words.count(0, "path", "paths there") == "0 paths there"
@@ -40,7 +40,7 @@ def test_numbers_are_for_people() -> None:
     assert words.size(30_000_000) == "30.0 MB"
 
 
-def test_ids_stay_in_one_piece() -> None:
+def test_ids_are_not_wrapped_in_tables() -> None:
     table = words.table("VERSION", "WHAT")
     table.add_row("29c6cb2987b01ae0-1", "w " * 40)
     out = io.StringIO()
