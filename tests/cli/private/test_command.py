@@ -40,7 +40,7 @@ def test_an_invited_user_has_access_with_the_printed_rules_until_removed(run, ro
     run("ls", root, code=Exit.LOCKED, **bob)
 
 
-def test_the_last_passphrase_stays(run, root):
+def test_the_last_passphrase_cannot_be_removed(run, root):
     run("private", "remove", root, "nobody", "-y", code=Exit.NOT_FOUND)
     run("private", "remove", root, "recovery", code=Exit.USAGE)
     run("private", "remove", root, "recovery", "-y")
@@ -116,7 +116,7 @@ def test_decrypting_replaces_nothing_and_follows_no_symlink(run, here, copy):
     assert (here / "to/SECRET link").read_text() == "mine"
 
 
-def test_what_was_changed_in_a_copy_is_left_out(run, diary, here, copy):
+def test_decrypt_skips_files_that_were_tampered_with(run, diary, here, copy):
     def file(path):
         return copy / diary.inner.store.key.hide(path)
 
@@ -129,7 +129,7 @@ def test_what_was_changed_in_a_copy_is_left_out(run, diary, here, copy):
     assert [one.name for one in (here / "to/SECRET dir").iterdir()] == ["SECRET empty"]
 
 
-def test_a_code_for_a_device_is_refused_with_what_to_do(run, node, root, diary, here):
+def test_a_device_invitation_to_a_private_folder_is_refused_with_advice(run, node, root, diary, here):
     diary.mkdir(f"{root}/sub")
     (here / "home").mkdir()
     run("sync", "home", f"{node.url}{root}")
