@@ -109,7 +109,7 @@ def test_a_file_written_just_before_the_purge_is_not_lost(run, client, docs, mon
     assert converted(client, docs)["late"] == docs.encode()
 
 
-def test_what_cannot_be_converted_is_refused_and_unchanged(run, client, docs, root, here):
+def test_a_folder_that_cannot_be_converted_is_refused_and_unchanged(run, client, docs, root, here):
     def refused(*words, code, **variables):
         done = run("private", "convert", *words, code=code, **variables)
         assert client.read(f"{docs}/run") == f"#!{docs}".encode()
