@@ -7,7 +7,7 @@ import pytest
 from aeorsync.cli.shell.prompt import MAX_LINES, ShellHistory
 
 
-def test_lines_come_back_latest_first_and_are_for_their_owner_alone(tmp_path: Path) -> None:
+def test_history_is_loaded_newest_first_and_readable_only_by_its_owner(tmp_path: Path) -> None:
     file = tmp_path / "aeorsync" / "history"
     for line in ("ls /", "cluster status"):
         ShellHistory(file).store_string(line)
@@ -33,7 +33,7 @@ def test_secrets_are_not_remembered(tmp_path: Path, line: str) -> None:
     assert not (tmp_path / "history").exists()
 
 
-def test_the_file_does_not_grow_without_end(tmp_path: Path) -> None:
+def test_the_history_file_is_truncated_to_the_maximum(tmp_path: Path) -> None:
     file = tmp_path / "history"
     file.write_text("".join(f"ls /{n}\n" for n in range(2 * MAX_LINES + 1)))
     assert len(list(ShellHistory(file).load_history_strings())) == MAX_LINES
@@ -41,7 +41,7 @@ def test_the_file_does_not_grow_without_end(tmp_path: Path) -> None:
     assert len(file.read_text().splitlines()) == MAX_LINES
 
 
-def test_a_folder_that_cannot_be_written_only_costs_the_history(tmp_path: Path) -> None:
+def test_an_unwritable_directory_only_disables_the_history(tmp_path: Path) -> None:
     (tmp_path / "taken").write_text("")
     history = ShellHistory(tmp_path / "taken" / "history")
     history.store_string("ls /")
