@@ -19,7 +19,7 @@ def offered(text: str, *inside: str) -> list[str]:
 
 
 @given(WORDS)
-def test_a_line_has_the_words_that_somebody_quoted(words: list[str]) -> None:
+def test_a_quoted_line_is_split_into_the_original_words(words: list[str]) -> None:
     line = shlex.join(words)
     assert session.split(f"{line} ").words == words
 
@@ -29,7 +29,7 @@ def test_the_word_at_the_cursor_needs_no_closing_quote(text: str) -> None:
     assert session.split(text) == (["ls"], "/a b", 3)
 
 
-def test_commands_are_those_of_the_table() -> None:
+def test_completion_offers_the_commands_of_the_cli() -> None:
     names = {one.name for one in session.follow([])[0].command.commands.values() if not one.hidden}
     assert set(offered("")) == names
     assert app.info.name == "aeorsync"
@@ -46,7 +46,7 @@ def test_flags_are_offered_with_their_help() -> None:
     assert offered("ls -- --rec") == []
 
 
-def test_values_are_offered_by_what_the_help_calls_them(
+def test_argument_values_are_completed_according_to_their_metavar(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "a b").mkdir()
