@@ -134,7 +134,7 @@ def note_in(home: Path) -> StatusRecord:
     return note
 
 
-def test_a_folder_in_sync_ends_with_0_and_is_noted(sync: Call, home: Path) -> None:
+def test_a_folder_in_sync_exits_with_0_and_is_recorded(sync: Call, home: Path) -> None:
     Session.play = plays(Outcome(uploaded=1), events.Uploaded("a.txt", 1200, is_new=True))
     out = sync("docs", URL).out
     assert "uploaded a.txt (1.2 kB)" in out
@@ -157,7 +157,7 @@ def test_every_option_reaches_the_session(sync: Call) -> None:
     assert made.remote_path == "/docs"
 
 
-def test_the_same_folder_has_the_same_ledger_and_another_path_another(
+def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(
     sync: Call, home: Path
 ) -> None:
     for url in (URL, f"{URL}/", f"{URL}/more"):
@@ -258,7 +258,7 @@ def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     assert Session.made[0].options.dry_run
 
 
-def test_a_plan_is_made_with_a_copy_of_the_ledger(sync: Call) -> None:
+def test_a_dry_run_uses_a_copy_of_the_ledger(sync: Call) -> None:
     sync("docs", URL)
     ledger = Session.made[0].ledger
     with closing(sqlite3.connect(ledger)) as db, db:
@@ -276,7 +276,7 @@ def test_a_plan_is_made_with_a_copy_of_the_ledger(sync: Call) -> None:
         assert db.execute("SELECT count(*) FROM agreed").fetchone() == (0,)
 
 
-def test_a_dry_run_tells_of_a_damaged_ledger(sync: Call) -> None:
+def test_a_dry_run_reports_a_damaged_ledger(sync: Call) -> None:
     sync("docs", URL)
     Session.made[0].ledger.write_text("no database " * 100)
     assert "move it away" in sync("docs", URL, "--dry-run", code=Exit.DAMAGED).out
@@ -303,7 +303,7 @@ def test_a_missing_synced_folder_is_not_recreated(sync: Call, home: Path) -> Non
         (signal.SIGTERM, ["--watch"], 0),
     ],
 )
-def test_a_signal_stops_it_where_it_is(
+def test_a_signal_stops_the_sync_with_the_right_exit_code(
     sync: Call, number: signal.Signals, flags: list[str], code: int
 ) -> None:
     ended: list[bool] = []
@@ -323,7 +323,7 @@ def test_a_signal_stops_it_where_it_is(
     assert flags or "after 1 changes; the next run resumes" in out
 
 
-def test_while_watching_a_problem_is_told_once_and_again_if_it_comes_back(sync: Call) -> None:
+def test_the_watcher_reports_a_problem_once_and_again_if_it_recurs(sync: Call) -> None:
     async def play(_session: Session, report: Report) -> Outcome:
         for _ in range(2):
             for _ in range(3):
@@ -362,7 +362,7 @@ def test_all_configured_folders_are_synced_and_the_worst_exit_code_wins(
     sync("status", home / "b")
 
 
-def test_a_bug_ends_a_single_run_and_is_noted(sync: Call, home: Path) -> None:
+def test_a_bug_ends_a_single_run_and_is_recorded(sync: Call, home: Path) -> None:
     Session.play = fails(ValueError("unforeseen"))
     assert "stopped: ValueError" in sync("docs", URL, code=Exit.FAILED).out
     assert note_in(home).state is FolderState.STOPPED
@@ -393,7 +393,7 @@ def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
         (ValueError("unforeseen"), "error"),
     ],
 )
-def test_a_watching_client_retries_reports_the_cause_once_and_lets_other_folders_sync(
+def test_the_watcher_retries_and_reports_the_cause_once_while_other_folders_sync(
     sync: Call, home: Path, error: Exception, cause: str
 ) -> None:
     (home / "config/aeorsync").mkdir(parents=True)
@@ -505,7 +505,7 @@ def test_errors_name_the_invalid_input(sync: Call, arguments: list[str], words: 
     assert words in sync(*arguments, code=Exit.CONFIG).err
 
 
-def test_status_tells_why_and_since_when(sync: Call, home: Path) -> None:
+def test_status_lists_problems_conflicts_and_pending_paths(sync: Call, home: Path) -> None:
     Session.play = plays(Outcome(problems=(TROUBLE,)))
     Session.standing = Status(conflicts=(COPIES,), problems=(TROUBLE,), waiting=3)
     sync("docs", URL, code=None)
@@ -519,7 +519,7 @@ def test_status_tells_why_and_since_when(sync: Call, home: Path) -> None:
     assert folder["is_running"] is False
 
 
-def test_status_tells_how_many_problems_it_does_not_show(sync: Call) -> None:
+def test_status_counts_the_problems_that_it_does_not_show(sync: Call) -> None:
     many = tuple(events.Problem(f"{at}", ProblemReason.DISK, "is too large") for at in range(1200))
     Session.play = plays(Outcome(problems=many))
     sync("docs", URL, code=Exit.PROBLEMS)
