@@ -40,7 +40,7 @@ def test_a_row_shows_files_bytes_rate_time_left_and_the_current_file() -> None:
     assert "not in sync yet" in shown(row, 4)
 
 
-def test_a_rate_is_that_of_the_last_seconds() -> None:
+def test_the_transfer_rate_covers_only_the_last_seconds() -> None:
     row = Row("x")
     for second in range(10):
         size = second * 1_000_000 if second < 5 else 5_000_000
@@ -65,7 +65,7 @@ def test_the_lines_of_a_pass_are_limited() -> None:
     assert "copy of c" in text
 
 
-def test_of_thousands_of_problems_the_first_are_told_and_how_many_more(
+def test_only_the_first_problems_are_printed_with_a_count_of_the_rest(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     screen = LineScreen(is_named=False)
@@ -82,7 +82,7 @@ def test_of_thousands_of_problems_the_first_are_told_and_how_many_more(
     assert lines[-1].startswith("... and 1,234 more; all of them: aeorsync sync status --json")
 
 
-def test_no_line_is_lost_while_a_problem_of_another_thread_waits_for_the_reader(
+def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     screen = JsonScreen()
