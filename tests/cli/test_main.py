@@ -89,7 +89,9 @@ FLAGS = {
 """The command-line text of each setting, and its parsed value."""
 
 
-def test_every_flag_in_the_settings_table_is_accepted(aeorsync: Call, serve: Mock, tmp_path: Path) -> None:
+def test_every_flag_in_the_settings_table_is_accepted(
+    aeorsync: Call, serve: Mock, tmp_path: Path
+) -> None:
     (tmp_path / "node.toml").write_text("")
     texts = {"store": "embedded", "postgres": "", "s3": "", "own_url": "", "tls": "off"}
     texts |= {"config": "node.toml"} | {name: text for name, (text, _) in FLAGS.items()}
@@ -135,7 +137,9 @@ def test_an_invalid_setting_prints_a_one_line_error(aeorsync: Call) -> None:
     assert lines == ["error: --port: 'x' is not a whole number from 0 to 65535"]
 
 
-def test_an_unexpected_error_is_reported_as_a_bug_without_a_traceback(aeorsync: Call, serve: Mock) -> None:
+def test_an_unexpected_error_is_reported_as_a_bug_without_a_traceback(
+    aeorsync: Call, serve: Mock
+) -> None:
     serve.side_effect = ValueError("oh")
     logged, told = aeorsync("start", code=Exit.FAILED).err.splitlines()
     assert "unexpected error" in logged

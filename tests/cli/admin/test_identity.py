@@ -69,9 +69,7 @@ def test_an_export_overwrites_nothing(key: Call, folder: DataFolder, file: Path)
     assert file.read_text() == NEW.to_text() + "\n"
 
 
-def test_replacing_a_key_requires_confirmation(
-    key: Call, folder: DataFolder, file: Path
-) -> None:
+def test_replacing_a_key_requires_confirmation(key: Call, folder: DataFolder, file: Path) -> None:
     key("import", file, "-D", folder.path, code=Exit.USAGE)
     assert folder.kept_key() == OLD
     told = json.loads(key("import", file, "-D", folder.path, "--yes", "--json").out)
@@ -102,7 +100,9 @@ def test_a_key_can_be_read_from_standard_input(key: Call, folder: DataFolder) ->
     assert folder.kept_key() == NEW
 
 
-def test_import_is_refused_while_the_node_is_running(key: Call, folder: DataFolder, file: Path) -> None:
+def test_import_is_refused_while_the_node_is_running(
+    key: Call, folder: DataFolder, file: Path
+) -> None:
     with closing(open_repository(folder.path)):
         key("import", file, "-D", folder.path, "-y", code=Exit.DATA_LOCKED)
     assert folder.kept_key() == OLD

@@ -141,9 +141,7 @@ def test_a_data_folder_in_use_is_refused(aeorsync: Call, data: Path, command: li
     lock.release()
 
 
-def test_a_missing_snapshot_exits_with_not_found(
-    aeorsync: Call, data: Path
-) -> None:
+def test_a_missing_snapshot_exits_with_not_found(aeorsync: Call, data: Path) -> None:
     done = aeorsync(
         "export", "-D", data, data / "x.export", "--snapshot", "monday", code=Exit.NOT_FOUND
     )

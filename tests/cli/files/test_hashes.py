@@ -30,7 +30,9 @@ def test_the_file_name_is_escaped_and_printed_after_its_hash(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(("name", "code"), [("missing", 12), (".", 1)])
-def test_a_missing_path_or_a_directory_is_refused_by_name(tmp_path: Path, name: str, code: int) -> None:
+def test_a_missing_path_or_a_directory_is_refused_by_name(
+    tmp_path: Path, name: str, code: int
+) -> None:
     said = CliRunner().invoke(commands, [str(tmp_path / name)])
     assert isinstance(said.exception, CommandError)
     assert said.exception.exit_code == code

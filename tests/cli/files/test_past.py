@@ -33,7 +33,9 @@ def test_the_undo_time_is_unambiguous_when_daylight_saving_time_ends() -> None:
         time.tzset()
 
 
-def test_a_folder_with_no_restored_files_is_not_reported_as_restored(aeorsync, monkeypatch) -> None:
+def test_a_folder_with_no_restored_files_is_not_reported_as_restored(
+    aeorsync, monkeypatch
+) -> None:
     answer = Undeleted(path="/docs", changed=0, missing=["/docs/a"])
     monkeypatch.setattr(undelete, "run_on_paths", Mock(return_value=answer))
     done = aeorsync("restore", f"{NOBODY}/docs", code=1)

@@ -40,7 +40,9 @@ def test_the_banner_fits_80_columns_except_for_the_key_on_its_own_line(
     assert [line for line in lines if len(line) > 80] == [KEY]
 
 
-def test_the_banner_says_whether_keys_are_shared_after_joining(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_banner_says_whether_keys_are_shared_after_joining(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     where = "127.0.0.1", "http://localhost:6831"
     joined = "http://localhost:6830"
     assert "its keys are valid here too" in shown(capsys, *where, joined=joined)

@@ -129,7 +129,9 @@ def test_decrypt_skips_files_that_were_tampered_with(run, diary, here, copy):
     assert [one.name for one in (here / "to/SECRET dir").iterdir()] == ["SECRET empty"]
 
 
-def test_a_device_invitation_to_a_private_folder_is_refused_with_advice(run, node, root, diary, here):
+def test_a_device_invitation_to_a_private_folder_is_refused_with_advice(
+    run, node, root, diary, here
+):
     diary.mkdir(f"{root}/sub")
     (here / "home").mkdir()
     run("sync", "home", f"{node.url}{root}")

@@ -138,7 +138,9 @@ def test_purging_the_root_removes_only_the_history_of_the_marker(run, client, ro
     assert (client.read(root), contents(diary)) == (MARKER_CONTENT, {"a": b"a"})
 
 
-def test_a_forged_file_is_reported_and_the_other_files_are_processed(run, client, root, diary, here):
+def test_a_forged_file_is_reported_and_the_other_files_are_processed(
+    run, client, root, diary, here
+):
     diary.put(f"{root}/a", b"a")
     plant(client, diary, f"{root}/b", chunks_of(client, diary, f"{root}/a"))
     assert run("ls", root, code=Exit.PROBLEMS).stdout == b"a\nb  forged\n"
@@ -220,7 +222,9 @@ def test_no_plaintext_is_uploaded_to_the_old_path_of_a_moved_private_folder(run,
     run("put", "-", f"{above}/plain/x", give=b"x")
 
 
-def test_a_key_with_partial_access_cannot_renew_delete_or_move_the_folder(run, client, root, diary):
+def test_a_key_with_partial_access_cannot_renew_delete_or_move_the_folder(
+    run, client, root, diary
+):
     diary.put(f"{root}/sub/a", b"a")
     rules = ("--write", "/", "--deny", hidden(diary, f"{root}/sub"))
     key = told(run("keys", "create", "part", *rules, "--json"))["key"]

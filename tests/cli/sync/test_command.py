@@ -157,9 +157,7 @@ def test_every_option_reaches_the_session(sync: Call) -> None:
     assert made.remote_path == "/docs"
 
 
-def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(
-    sync: Call, home: Path
-) -> None:
+def test_each_pair_of_folder_and_remote_path_has_its_own_ledger(sync: Call, home: Path) -> None:
     for url in (URL, f"{URL}/", f"{URL}/more"):
         sync("docs", url)
     first, second, third = (session.ledger for session in Session.made)

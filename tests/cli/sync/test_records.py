@@ -29,7 +29,7 @@ def synced(home: Path, url: str, state: FolderState = FolderState.SYNCED) -> Fol
     return place
 
 
-def test_a_forgotten_folder_counts_no_more(aeorsync: Call, home: Path) -> None:
+def test_a_forgotten_folder_no_longer_affects_the_status(aeorsync: Call, home: Path) -> None:
     place = synced(home, WRONG, FolderState.OFFLINE)
     aeorsync("sync", "status", code=Exit.NODE_UNREACHABLE)
     assert "remote files are unchanged" in aeorsync("sync", "forget", home / "docs").out
