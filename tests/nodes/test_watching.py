@@ -279,7 +279,7 @@ def test_push_is_listed_once_on_each_side_monitored_and_stopped(tmp_path: Path) 
         assert a.read("/out") == body
 
 
-def test_frozen_node_is_suspected_fails_and_recovers_without_suspecting_its_peer(
+def test_frozen_node_is_marked_failed_and_recovers_without_suspecting_its_peer(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path, AEORSYNC_FAILURE_DETECTOR="confirmation_s=2") as (a, b):
