@@ -65,7 +65,7 @@ def test_folder_contents_go_to_the_named_path_whether_or_not_it_exists(run, here
         assert look(here / goal).tree == look(here / "many").tree
 
 
-def test_note_explains_that_contents_went_directly_into_the_target_folder(run, here, base):
+def test_user_is_told_that_contents_went_directly_into_the_target_folder(run, here, base):
     fill(here / "many")
     run("put", "many", f"{base}/many")
     run("get", f"{base}/many", "-o", "back/many")

@@ -268,7 +268,7 @@ def test_leaving_node_makes_the_last_peer_verify_its_files_first(tmp_path: Path)
         assert has_files(b)
 
 
-def test_single_node_without_packs_reports_it(tmp_path: Path) -> None:
+def test_single_node_reports_its_missing_packs(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
         node.put("/a", b"a" * 30_000)
         node.stop()
