@@ -1,4 +1,4 @@
-"""Nodes in memory on one clock, and one PostgreSQL for all tests of storage."""
+"""Fixtures for in-memory nodes that share a clock, and one PostgreSQL server."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -27,7 +27,7 @@ def node(clock: FakeClock) -> Iterator[Repository]:
 
 @pytest.fixture
 def other(clock: FakeClock) -> Iterator[Repository]:
-    """A second node; the two exchange what they have when a test says so."""
+    """Yield a second node. The two nodes sync only when a test makes them."""
     with closing(memory_repository(8, clock)) as made:
         yield made
 
@@ -46,7 +46,7 @@ def place(postgres: Server) -> Iterator[Place]:
 
 @pytest.fixture
 def small_packs() -> Iterator[None]:
-    """The limits of a shared store are a sixteenth: a pack is full with one MiB."""
+    """Scale the shared store's limits to a sixteenth, so that a pack holds 1 MiB."""
     with (
         patch.multiple(pending, PACK=1 << 20, SMALL=1 << 16, _MOST=4 << 20),
         patch.object(packs, "BLOCK", 1 << 18),

@@ -1,4 +1,4 @@
-"""Short words for what the tests of storage ask of a repository."""
+"""Repository helpers for the storage tests."""
 
 from collections.abc import Callable
 from unittest.mock import patch
@@ -36,12 +36,12 @@ def text(node: Repository, version: Version) -> bytes:
 
 
 def texts(node: Repository, path: str = "/f") -> list[bytes]:
-    """The bytes of the winner and of the losers; a deletion has none."""
+    """Return the contents of the winner and the losers, skipping deletions."""
     return [text(node, one) for one in sides(node, path) if not one.deleted]
 
 
 def conflict(node: Repository, path: str, *bodies: bytes) -> list[Version]:
-    """Write versions of which none had seen another; the last one wins."""
+    """Write concurrent versions. The last one wins."""
     return [put(node, path, body, base=()) for body in bodies or (b"loser", b"winner")]
 
 
@@ -50,7 +50,7 @@ def conflicts(node: Repository) -> list[str]:
 
 
 def held(node: Repository) -> set[bytes]:
-    """The names of all chunks in the store."""
+    """Return the ids of all chunks in the store."""
     return {row.id for row in node.store.chunk_rows(b"", 10**6)}
 
 
@@ -62,19 +62,19 @@ def tree_nodes(node: Repository, root: bytes) -> set[bytes]:
 
 
 def put_with_manifest(node: Repository, path: str, data: bytes) -> None:
-    """Write a few chunks as a very large file is written: their list is a chunk of its own."""
+    """Write a small file with a manifest chunk, as very large files are written."""
     with patch.object(manifest, "INLINE", 2):
         put_large(node, path, data)
     assert winner(node, path).content.depth == 1
 
 
 def put_record(node: Repository, path: str, data: bytes) -> None:
-    """Write a file of the system as another program might."""
+    """Write a system record directly, as another program might."""
     do(node, put_file, path, FileState(node.store_small(data), "application/json"))
 
 
 def lose_record(node: Repository, folder: str) -> list[StoredChunk]:
-    """Take the bytes of the only record in a folder away, as a broken disk does."""
+    """Simulate disk damage by removing the chunks of a folder's only record."""
     with node.view() as view:
         [record] = view.children(folder, system=True)
     names = [name for _, name, _ in node.references(record.version.content)]

@@ -1,4 +1,4 @@
-"""Short words for what the tests of storage ask of a store."""
+"""Store helpers for the storage tests."""
 
 import errno
 from collections.abc import Sequence
@@ -36,7 +36,7 @@ def keep(store: Store, *chunks: StoredChunk) -> None:
 
 
 def lose(store: Store, names: Sequence[bytes]) -> None:
-    """Have chunks lost, as a reader has found out."""
+    """Remove chunks and quarantine them, as if a reader had found them missing."""
     store.flush()
     store.sweep((), names, 1 << 60)
     store.quarantine(names)
@@ -57,7 +57,7 @@ def commit_once(
 
 
 def step(store: Store, *parts: object, **named: object) -> list[bytes]:
-    """Commit the next head with the given parts of a `Commit`; returns the nodes that went."""
+    """Commit the next head with the given `Commit` parts. Return the deleted nodes."""
     return list(store.commit(Commit(store.head(), later(store.head()), *parts, **named)))
 
 
@@ -82,5 +82,5 @@ def no_space(*_: object) -> None:
 
 
 def full_disk() -> AbstractContextManager:
-    """No byte can be added to a pack."""
+    """Make every write to a pack fail with ENOSPC."""
     return patch.object(packs, "_write_all", no_space)

@@ -1,4 +1,4 @@
-"""Which chunks rules let be read, and who brought which."""
+"""Tests for which chunks access rules make readable, and for upload ownership."""
 
 import random
 from unittest.mock import patch
@@ -20,7 +20,7 @@ ACCESS = Access.of([[("/open/**", "-r------"), ("/single", "-r------")]])
 
 
 def expected(node: Repository, paths: list[str]) -> set[bytes]:
-    """The same, by looking at everything."""
+    """Compute the readable chunks by brute force."""
     return {
         chunk_id(body) for path in paths if ACCESS.may(path, Op.READ) for body in texts(node, path)
     }

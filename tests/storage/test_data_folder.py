@@ -1,4 +1,4 @@
-"""The files that a node keeps its keys in."""
+"""Tests for a node's data folder and identity file."""
 
 from pathlib import Path
 

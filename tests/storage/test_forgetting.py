@@ -1,4 +1,4 @@
-"""Graves that leave the trees: no number in the feed, nothing lost for who reads meanwhile."""
+"""Tests that dropping tombstones adds no feed row and does not disturb readers."""
 
 from contextlib import closing
 from pathlib import Path
@@ -24,7 +24,7 @@ from tests.support.repositories import (
 
 
 def buried(node: Repository) -> tuple[bytes, Entry]:
-    """A grave at /a, and what it holds."""
+    """Create a tombstone at /a and return its key and entry."""
     put(node, "/a", b"1")
     do(node, delete, "/a")
     return b"a", entry_at(node, "/a")

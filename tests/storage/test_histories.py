@@ -1,7 +1,7 @@
-"""Nothing is replaced but by somebody who had really seen it.
+"""Tests that a version is replaced only by a writer that had seen it.
 
-Vectors say "everything up to n". Beside each version this test keeps the exact set of versions its
-writer had seen; whatever the nodes dropped must be in the exact history of what they kept.
+A version vector means "everything up to n". This test also tracks the exact set of versions that
+each writer had seen. Every dropped version must be in the exact history of a retained version.
 """
 
 from hypothesis import given, settings
@@ -19,7 +19,7 @@ def test_what_was_dropped_had_been_seen_by_what_was_kept(
     steps: list[tuple[str, int, int]],
 ) -> None:
     nodes = [memory_repository(1), memory_repository(2)]
-    # Two clients edit what they last read or wrote, wherever they are sent to.
+    # Two clients edit the version they last read or wrote, on either node.
     bases, seen = [(), ()], [frozenset[Dot](), frozenset[Dot]()]
     histories: dict[Dot, frozenset[Dot]] = {}
 
@@ -43,6 +43,6 @@ def test_what_was_dropped_had_been_seen_by_what_was_kept(
     entry = entry_at(nodes[0], "/f")
     assert entry == entry_at(nodes[1], "/f")
     assert histories.keys() <= all_seen(entry)
-    # And nothing is kept that something else kept had seen.
+    # No retained version was seen by another retained version.
     kept = {version.dot for version in entry.versions} if entry else set()
     assert not any(kept & histories[dot] for dot in kept)

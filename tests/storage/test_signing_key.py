@@ -1,4 +1,4 @@
-"""Data goes on with the signing key that it had, and a new one is made for new data alone."""
+"""Tests that existing data keeps its signing key and only new data gets a new key."""
 
 from pathlib import Path
 from unittest.mock import patch
@@ -44,7 +44,7 @@ def test_another_key_begins_once_somebody_chose_it_and_only_that_one(node, keys)
     choose(node, keys[1])
     with pytest.raises(StartupError):
         bind_key(node, keys[2], FILE)
-    bind_key(node, keys[0], FILE)  # the import was cut short before it wrote the file
+    bind_key(node, keys[0], FILE)  # the import was interrupted before it wrote the file
     bind_key(node, keys[1], FILE)
     assert former_names(node, keys[1]) == (keys[0].fingerprint,)
     with pytest.raises(StartupError):

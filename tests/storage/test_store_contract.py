@@ -1,4 +1,4 @@
-"""What every store promises; see `storage.store.base.Store`."""
+"""Contract tests for every implementation of `storage.store.base.Store`."""
 
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""Whatever is written, kept, forked, brought back and swept: a snapshot reads what was there."""
+"""Model-based tests that snapshots and forks keep their contents under any operations."""
 
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,17 +28,17 @@ WORDS = (
 
 @dataclass
 class Tree:
-    """What a snapshot or a fork should hold, as plain dictionaries."""
+    """The expected contents of a snapshot or a fork."""
 
     base: dict[str, bytes]
     now: dict[str, bytes]
-    # Paths with another version since then, be it one that looks the same.
+    # Paths that got a new version since, even one with the same content.
     touched_main: set[str]
     touched: set[str] = field(default_factory=set)
 
 
 class World:
-    """A node beside its model; a step is done to both, or fails before it changes the model."""
+    """A node and its model. Each step applies to both, or fails before changing the model."""
 
     def __init__(self, folder: Path, draw: Random) -> None:
         self.folder, self.node, self.draw = folder, open_repository(folder), draw
@@ -102,7 +102,7 @@ class World:
         fork = self.forks.pop(name)
         for path in fork.touched:
             if path in fork.now:
-                if path in fork.touched_main and path in self.main:  # it is kept beside
+                if path in fork.touched_main and path in self.main:  # kept as a conflict
                     assert self.main[path] in texts(self.node, path)
                 self.main[path] = fork.now[path]
             elif path in fork.base and path not in fork.touched_main:
@@ -117,7 +117,7 @@ class World:
         self.node = open_repository(self.folder)
 
     def sweep(self, *_: str) -> None:
-        """Take away every node that nothing kept refers to."""
+        """Delete every tree node that no retained root refers to."""
         node = self.node
         node.recheck_trees().result(30)
         roots = (node.head.root, node.head.graves, *kept_roots(node))

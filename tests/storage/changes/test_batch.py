@@ -1,4 +1,4 @@
-"""Bundles: many changes in one step, from the bases their writers state."""
+"""Tests for batches: atomic sets of changes, each with the base its writer saw."""
 
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
@@ -131,7 +131,7 @@ def test_to_delete_one_side_does_not_drop_the_other(
 def test_what_has_not_come_here_yet_cannot_be_deleted_here(
     node: Repository, other: Repository
 ) -> None:
-    """Whoever heard that it was done would see it come back when the file arrives."""
+    """Otherwise the deletion would be confirmed, and the file would reappear on arrival."""
     early = Delete("/a", put(other, "/a", b"not there yet").context)
     put(node, "/b", b"stays")
     with pytest.raises(StaleError, match="not here yet") as caught:
@@ -179,7 +179,7 @@ def test_a_path_may_change_its_kind_in_one_step(node: Repository) -> None:
     assert files(node) == {"/x/inside": b"2", "/y": b"file now"}
 
 
-# Refusing
+# Rejecting conflicts
 
 
 def test_refusing_lets_current_bases_pass(node: Repository) -> None:
@@ -207,7 +207,7 @@ def test_refusing_lets_no_other_base_pass(node: Repository, case: str) -> None:
     assert (caught.value.path, node.head) == ("/a", head)
 
 
-# As a whole
+# Atomicity
 
 CLIENTS = ("ann", "bob")
 NAMES = ("/a", "/b", "/d/a", "/d/e/a")
@@ -217,14 +217,14 @@ NAMES = ("/a", "/b", "/d/a", "/d/e/a")
 def test_nothing_that_was_committed_is_lost_unless_its_writer_had_seen_it(
     node: Repository, seed: int
 ) -> None:
-    """Clients that never read: each knows only what it wrote, so the others' stays."""
+    """Each client knows only its own writes, so the other client's versions must remain."""
     draw = Random(seed)
     knows: dict[tuple[str, str], Vector] = {}
     last: dict[tuple[str, str], bytes | None] = {}
     for number in range(60):
         who, changes = draw.choice(CLIENTS), []
         for path in draw.sample(NAMES, draw.randint(1, 4)):
-            # Of equal bytes it does not matter whose they were.
+            # For equal contents, the author does not matter.
             base, data = knows.get((who, path), ()), f"{who} {draw.randrange(3)}".encode()
             changes.append(
                 draw.choice([Delete(path, base), stated(node, path, data, base, mtime=number)])

@@ -1,4 +1,4 @@
-"""Whoever tidies up a conflict keeps what they kept, whatever others delete at the same time."""
+"""Tests that a version kept while resolving a conflict survives concurrent deletions."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -51,7 +51,7 @@ def test_what_stays_keeps_its_author_is_no_conflict_and_goes_if_the_same_person_
     [kept] = sides(other)
     assert (kept.author, kept.updated, kept.node) == (beside.author, beside.updated, beside.node)
     assert get(other, "/f") == b"first"
-    delete(other, beside, who=5)  # under the name that it had, and at another node
+    delete(other, beside, who=5)  # by its old id, on another node
     exchange(node, other)
     assert get(node, "/f") is get(other, "/f") is None
 
@@ -80,7 +80,7 @@ def test_a_deletion_sent_again_changes_nothing(node: Repository) -> None:
 def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
     node: Repository, other: Repository
 ) -> None:
-    """Two people made the same file, and one had not heard of the other's."""
+    """Two users created identical files, and one had not seen the other's."""
     mine = put(node, "/f", b"same")
     put(other, "/f", b"same")
     pull(node, other)
@@ -93,8 +93,10 @@ def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
 @pytest.mark.parametrize("count", [2, 3, 4])
 @pytest.mark.parametrize("seed", range(10))
 def test_whoever_keeps_one_version_each_never_loses_all(count: int, seed: int) -> None:
-    """Each person saw one conflict, and keeps one version: by what a synced folder sends for that,
-    or by picking it. Nodes sync between any two steps."""
+    """Each user keeps one version, through a synced folder or by picking it.
+
+    Nodes may sync between any two steps.
+    """
     clock, draw = FakeClock(), Random(seed)
     nodes = [memory_repository(number + 1, clock) for number in range(count)]
     for number, node in enumerate(nodes):
@@ -118,7 +120,7 @@ def test_whoever_keeps_one_version_each_never_loses_all(count: int, seed: int) -
 
 
 def _do(node: Repository, what: Callable, version: Version, who: int) -> None:
-    with suppress(NotFoundError):  # it was settled meanwhile
+    with suppress(NotFoundError):  # already resolved
         if what is delete:
             delete(node, version, who)
         else:

@@ -1,4 +1,4 @@
-"""What callers can do to a path, and what is refused without changing anything."""
+"""Tests for path operations, and that rejected operations change nothing."""
 
 import shutil
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""Conflicts are resolved by picking a side or keeping all, and that can be undone on all nodes."""
+"""Tests for resolving conflicts by picking or keeping both, and for undoing that."""
 
 import re
 from collections.abc import Callable
@@ -190,7 +190,7 @@ WAYS = {
 
 @pytest.fixture
 def nodes(clock: FakeClock) -> list[Repository]:
-    """Three nodes; two of them edited /f at once, and all know of it."""
+    """Return three synced nodes, two of which edited /f concurrently."""
     nodes = [memory_repository(node, clock) for node in (1, 2, 3)]
     put(nodes[0], "/f", b"draft")
     exchange(*nodes)
@@ -203,19 +203,19 @@ def nodes(clock: FakeClock) -> list[Repository]:
 
 
 def shown(node: Repository) -> list[Version]:
-    """What readers can tell of the versions of /f: all but their ids and histories."""
+    """Return the versions of /f without their ids and version vectors."""
     return [replace(one, incarnation=1, n=1, vector=()) for one in sides(node)]
 
 
 def take_back(node: Repository, version: Version) -> list[str]:
-    """Undo what wrote a version; returns the copies that stay."""
+    """Undo the resolution that wrote a version. Return the copies that remain."""
     with node.view() as view:
         known = find_settlement(view, "/f", version.id)
     return [copy.path for copy in do(node, undo, "/f", version.id, known)[1]]
 
 
 def settle_and_undo(nodes: list[Repository], way: str) -> None:
-    """The conflict is settled on one node, and back on all once another has undone that."""
+    """Resolve on one node, undo on another, and check that all have the conflict again."""
     before = shown(nodes[0]), files(nodes[0]), ["/f"]
     version = WAYS[way](nodes[0])
     exchange(*nodes)

@@ -1,4 +1,4 @@
-"""Collects the edits of one group commit on top of a view, and turns them into a `Commit`."""
+"""Tests for `Draft`, which turns the edits of one group commit into a `Commit`."""
 
 from collections.abc import Callable
 from unittest.mock import patch

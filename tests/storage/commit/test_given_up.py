@@ -1,6 +1,6 @@
-"""What somebody gave up by settling a conflict is kept on all nodes, as a deleted file is.
+"""Tests that versions discarded in a conflict are retained on all nodes.
 
-So is the version that both sides were made from: who combines them needs it.
+They are retained like deleted files. So is the common base version, which merging requires.
 """
 
 import pytest
@@ -63,7 +63,7 @@ def test_what_is_given_up_is_kept_on_every_node(node, other, settle, shown, give
 def test_an_edit_is_kept_when_it_is_deleted_on_a_node_that_still_had_the_text_before_it(
     node, other
 ) -> None:
-    """The deletion can only tell of the text that its node had."""
+    """The tombstone can record only the content that its node had."""
     put(node, "/f", b"old")
     exchange(node, other)
     do(other, delete, "/f", conditions=Conditions(base=put(node, "/f", b"new").context))

@@ -1,4 +1,4 @@
-"""What anybody saved can be had again, however it was replaced."""
+"""Tests that the version history retains every replaced version."""
 
 from contextlib import closing
 from operator import attrgetter
@@ -40,7 +40,7 @@ from tests.support.repositories import (
 
 
 def past(node: Repository, path: str = "/f") -> dict[bytes, str]:
-    """What can be had again at a path, and what became of it."""
+    """Return the past contents at a path, each with the way it ended."""
     return {text(node, one.version): one.end for one in listed(node, path)}
 
 
@@ -52,7 +52,7 @@ def listed(node: Repository, path: str = "/f") -> list:
 def save(
     node: Repository, clock, *bodies: bytes, path: str = "/f", stands: int = HOUR_MS, **state
 ):
-    """Write versions, each of which stands for a while; returns the last."""
+    """Write versions, advancing the clock after each. Return the last one."""
     for body in bodies:
         version = put(node, path, body, **state)
         clock.now += stands
@@ -169,7 +169,7 @@ def test_what_a_peer_has_kept_already_is_kept_anew_by_who_saves_over_it(
     exchange(node, other)
     put(node, "/f", b"two")
     place = replaced_version_key(to_key("/f"), first)
-    with node.view() as view:  # the cycle breaks off before the edit
+    with node.view() as view:  # the cycle is interrupted before the edit
         other.apply([(place, view.entry(place))], 7).result()
     clock.now += 29 * DAY_MS
     put(other, "/f", b"three")

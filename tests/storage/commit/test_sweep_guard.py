@@ -1,4 +1,4 @@
-"""Files that other nodes keep get new names and new content here, and nothing is lost by it."""
+"""Tests for changing files that are placed on other nodes, after garbage collection."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def _keeps_some_files_and_has_collected_garbage(node: Repository, clock: FakeClo
 
 
 def tell(node: Repository, path: str) -> None:
-    """Let a peer tell of a file without sending its bytes."""
+    """Apply a peer's entry for a file without its content."""
     peer = memory_repository(8)
     put(peer, path, b"only there")
     with peer.view() as view:

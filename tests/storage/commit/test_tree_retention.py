@@ -1,4 +1,4 @@
-"""Trees that records name stay, whatever the commits after them let go of."""
+"""Tests that trees referenced by records are retained across later commits."""
 
 import threading
 from contextlib import closing
@@ -32,7 +32,7 @@ def past(node: Repository, trees: tuple[bytes, bytes]) -> dict[str, bytes]:
 
 
 def churn(node: Repository, rounds: int = 2) -> None:
-    """Replace all nodes of a tree of several, again and again."""
+    """Replace all nodes of a multi-node tree, repeatedly."""
     for _ in range(rounds):
         put_many(node, [f"/{n % 7}/{n % 13}" for n in range(40)], b"%d" % node.head.seq)
 
@@ -119,13 +119,13 @@ def test_a_tree_that_never_was_here_is_said_to_be_missing_until_it_came(
     pull(node, other)
     assert [one.name for one in snapshots.snapshots(node)] == ["s"]
     assert not node.has_trees(kept.trees)
-    # While a tree is not whole, nothing is let go of: some of what is here may be a part of it.
+    # While a tree is incomplete, no tree node is deleted, because any could belong to it.
     before = nodes(node)
     for number in range(8):
         put(node, "/0/0", b"changed %d" % number)
     assert nodes(node) >= before + 8
     bring_nodes(node, other)
-    # Bytes that are not here are unavailable, not broken.
+    # Content that has not arrived is reported as unavailable, not as corrupt.
     with pytest.raises(UnavailableError):
         get(PastRevision(node, kept.trees), "/0/0")
     assert node.lacking([*restore.contents_of_tree(node, kept.trees[0])])[0]

@@ -1,4 +1,4 @@
-"""An operation is judged when it is made: in a dry run, and beside others if it is long."""
+"""Tests for dry runs and for long operations that are prepared outside the commit."""
 
 from collections.abc import Callable
 from contextlib import closing
@@ -57,20 +57,20 @@ def test_a_file_that_began_to_arrive_before_the_node_refused_changes_is_refused(
     assert get(node, "/film") == b"long"
 
 
-# A long operation runs beside the others, and does what it would have done alone.
+# A long operation runs concurrently with others, with the result of serial execution.
 
 MOVING = partial(rename, path="/docs", to="/moved")
 
 
 @pytest.fixture
 def ready(node: Repository) -> Callable[[Draft], object]:
-    """The move of a folder of three files, run apart and not committed yet."""
+    """Return a prepared but uncommitted move of a folder with three files."""
     put_many(node, ["/docs/a", "/docs/b", "/docs/sub/c", "/other"])
     return node.run_apart(MOVING)
 
 
 def known_dots(node: Repository) -> list[Dot]:
-    """The dots of all live versions; each is given out once, and known to the node."""
+    """Return the dots of all live versions, checking that they are unique and known."""
     with node.view() as view:
         dots = [one.dot for _, data in view.walk() for one in decode_entry(data).versions]
     assert len(set(dots)) == len(dots)
@@ -207,7 +207,7 @@ def _outcomes(node: Repository, *operations: Callable) -> list[object]:
 
 
 def _listing(node: Repository) -> tuple[dict[str, bytes], dict[bytes, list[int]]]:
-    """The files, and who wrote or deleted each path."""
+    """Return the files and the authors of each path's versions."""
     with node.view() as view:
         items = [*view.walk(), *view.tombstones()]
     return files(node), {

@@ -1,4 +1,4 @@
-"""Chunks of other nodes can be read here, and leave no trace."""
+"""Tests that chunks borrowed from other nodes can be read without being stored."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Nothing in use is ever collected, and everything else is; while writers and readers go on."""
+"""Tests that garbage collection removes only unused data, also under concurrent use."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -108,7 +108,7 @@ def test_large_files_stay_with_their_manifests_and_nothing_is_swept_while_one_is
     put_with_manifest(node, "/big", data)
     put_large(node, "/part", data[:500_000])
     put_large(node, "/part", b"small")
-    assert collect(node, clock).chunks in {0, 1}  # the last chunk of the part is in no other
+    assert collect(node, clock).chunks in {0, 1}  # the part's last chunk is in no other file
     assert get(node, "/big") == data
     overwrite(node)
     lose(node.store, [winner(node, "/big").content.refs[:32]])
@@ -276,7 +276,7 @@ def test_nothing_is_swept_while_the_record_of_a_snapshot_is_damaged(
     put(node, "/a", b"newer")
     with pytest.raises(CorruptError, match="record"):
         collect(node, clock)
-    node.receive(lost)  # a peer had it still
+    node.receive(lost)  # from a peer that still had it
     assert collect(node, clock).held_back is None
     assert node.trees.missing([root]) == set()
     assert chunk_id(OLD) in held(node)
@@ -326,7 +326,7 @@ def before_first(
     action: Callable[[], object],
     applies: Callable[..., object] = lambda *_: True,
 ) -> None:
-    """Let somebody in when a collection first calls a method of the store."""
+    """Run ``action`` when a collection first calls the given store method."""
     real = getattr(node.store, method)
 
     def interrupted(*arguments: object, **named: object) -> object:
@@ -361,7 +361,7 @@ def test_an_upload_that_is_told_a_chunk_is_held_while_it_is_swept_is_refused(
     begun: list[FileState] = []
 
     def upload() -> None:
-        # The answer is out, and no touch of it is noted yet.
+        # The store has reported the chunk as present but has not recorded the touch yet.
         with patch.object(node.store, "touch", return_value=set()):
             begun.append(FileState(node.store_small(GARBAGE), ""))
 
@@ -401,7 +401,7 @@ def test_what_is_committed_between_marking_and_sweeping_is_not_taken(
 ) -> None:
     leave(node)
     clock.now += 10 * GRACE_MS
-    # The store's own memory of touches is no help: the collection knows this one as garbage.
+    # The store's touch time does not help, because the collector already sees garbage.
     before_first(node, "node_names", lambda: put(node, "/a", GARBAGE))
     assert Collector(node, FakeClock(clock.now + 10 * GRACE_MS)).run().chunks == 0
     assert get(node, "/a") == GARBAGE
@@ -460,7 +460,7 @@ def test_writers_and_readers_meet_no_failure_while_collections_run(
 
     def read() -> None:
         while not stop.wait(0.001):
-            # Two days pass with each collection here: who reads on from before it finds nothing.
+            # Each collection simulates two days, so an old reader may find its chunks gone.
             with suppress(LostChunkError):
                 found.update(files(node).values())
 

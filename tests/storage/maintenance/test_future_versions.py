@@ -1,4 +1,4 @@
-"""Which clock is believed to be right when there are versions from the future."""
+"""Tests for detecting versions that are dated in the future."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Marks never forget, and rarely claim what was never marked."""
+"""Tests that the Bloom filter has no false negatives and few false positives."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""A purge removes nothing of the paths that link filters kept from the node that purged."""
+"""Tests that a purge spares paths that filters hid from the purging node."""
 
 from pathlib import Path
 
@@ -37,7 +37,7 @@ def pull_filtered(target: Repository, source: Repository) -> None:
 
 @pytest.fixture
 def edge(clock: FakeClock) -> Repository:
-    """A node with two versions of a file that it keeps to itself, and of one that it shares."""
+    """Return a node with two versions each of an unshared file and a shared file."""
     node = memory_repository(2, clock)
     for text in (b"first", b"second"):
         put(node, OWN, text)

@@ -1,4 +1,4 @@
-"""What was purged leaves nothing on a node: neither bytes, nor hashes, nor a way back."""
+"""Tests that a purge leaves no content, hash or restorable version on any node."""
 
 import shutil
 from collections.abc import Iterator
@@ -85,7 +85,7 @@ def in_snapshot(node: Repository) -> dict[str, bytes]:
 
 
 def carry_out(node: Repository, clock: FakeClock) -> bool:
-    """Have a node do its part, as its background task does."""
+    """Run a node's purge work, as its background task does."""
     purging = PurgeWorker(node, Collector(node, clock), clock, lambda: None)
     return any(purging.carry_out() for _ in range(4))
 
@@ -109,7 +109,7 @@ def left(node: Repository) -> list[dict[int, str]]:
 
 
 def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
-    """Where the bytes of a file, or any of its names, can be found."""
+    """Return the files on disk that contain a secret's content, hash or chunk id."""
     names = [name for one in secrets for name in (one[:40], content_hash(one), chunk_id(one))]
     sought = [*names, *(name.hex().encode() for name in names)]
     return [
@@ -436,7 +436,7 @@ def test_where_copies_are_limited_the_bytes_go_a_day_after_this_node_heard_of_it
 
 @contextmanager
 def running(folder: Path, clock: FakeClock, backup: Path | None = None) -> Iterator[Repository]:
-    """Node 1 in a data folder, in whose place a backup may have been put first."""
+    """Open node 1 in a data folder, optionally restoring a backup first."""
     if backup:
         shutil.rmtree(folder)
         backup.rename(folder)

@@ -1,4 +1,4 @@
-"""Content of other nodes goes only when they have confirmed it, and never what is needed here."""
+"""Tests that surplus content is dropped only if confirmed and not needed locally."""
 
 import pytest
 

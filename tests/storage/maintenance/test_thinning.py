@@ -1,4 +1,4 @@
-"""Old versions leave room for files: their bytes go first, and the list of them stays."""
+"""Tests that old versions are evicted to free space but stay listed."""
 
 from random import Random
 

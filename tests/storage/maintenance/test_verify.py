@@ -1,4 +1,4 @@
-"""Damage of every kind is named by its path; what is sound is left in peace."""
+"""Tests that verify reports each kind of damage by path and accepts intact data."""
 
 import errno
 import os
@@ -41,7 +41,7 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
         conflict(node, "/both")
         take_snapshot(node, "monday")
         put(node, "/d1/f1", b"of tuesday")
-        # So that only the snapshot's tree of deletions has it as it was.
+        # Now only the snapshot's tombstone tree refers to the old content.
         put(node, "/gone", b"back again")
         put_with_manifest(node, "/big", BIG)
     return folder

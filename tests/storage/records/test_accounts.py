@@ -1,4 +1,4 @@
-"""Stores API keys, their users and their login sessions, and changes them together."""
+"""Tests for storing and replicating API keys, users and login sessions."""
 
 from uuid import UUID, uuid4
 
@@ -27,7 +27,7 @@ READ = (KeyRule("/docs/**", "-r--l---"),)
 
 
 class Peer(Accounts):
-    """The accounts of one node, with short words for what tests do to them."""
+    """The accounts of one node, with helper methods for tests."""
 
     def __init__(self, node: Repository) -> None:
         super().__init__(node)
@@ -74,7 +74,7 @@ def ada(name: str = "ada") -> UserRecord:
 
 @pytest.fixture
 def user(a: Peer, b: Peer) -> UserRecord:
-    """One that both nodes know."""
+    """Return a user that both nodes know."""
     a.users.add(made := ada()).result(30)
     sync(a, b)
     return made
@@ -108,7 +108,7 @@ def test_inactive_wins_whatever_the_other_node_did(a: Peer, b: Peer, user: UserR
     sync(a, b)
     for found in (a.users.get(user.user_id), b.users.get(user.user_id)):
         assert (found.username, found.is_active) == ("z", False)
-    # What is changed later starts from what holds.
+    # Later changes start from the merged state.
     for change, is_active in (({"email": "ada@example.org"}, False), ({"is_active": True}, True)):
         b.edit(user, **change)
         sync(a, b)
@@ -196,7 +196,7 @@ def test_a_reuse_seen_by_one_node_ends_the_chain_on_all(a: Peer, b: Peer) -> Non
     third = a.rotate(a.rotate(first := a.log_in()))
     sync(a, b)
     assert b.rotate(first) is None
-    fourth = a.rotate(third)  # meanwhile, on the other node, its owner goes on
+    fourth = a.rotate(third)  # meanwhile, the owner keeps using the other node
     sync(a, b)
     assert a.rotate(fourth) is b.rotate(fourth) is None
 

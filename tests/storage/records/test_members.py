@@ -1,4 +1,4 @@
-"""Who belongs to the cluster is known whatever happens to the bytes of the records."""
+"""Tests that membership is known even if the contents of its records are damaged."""
 
 import pytest
 

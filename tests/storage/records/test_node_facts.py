@@ -1,4 +1,4 @@
-"""What a node says of itself is known to all, and no peer can spoil the list."""
+"""Tests for publishing node facts and for ignoring invalid ones from peers."""
 
 from unittest.mock import patch
 

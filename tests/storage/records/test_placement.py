@@ -1,4 +1,4 @@
-"""Where content belongs, and what a node still has to fetch."""
+"""Tests for tracking content that a node still has to fetch."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What people say of folders is kept, follows changes, and is the same on all nodes."""
+"""Tests for storing, changing and replicating folder policies."""
 
 from contextlib import closing
 from pathlib import Path
@@ -105,7 +105,7 @@ def test_a_node_whose_policy_has_lost_its_bytes_opens_all_the_same(tmp_path: Pat
             lose_record(node, POLICIES)
     with closing(open_repository(tmp_path)) as node:
         assert node.policies.unreadable
-        # Nobody knows what else it said, and that would be gone on all nodes.
+        # The record's other options are unknown, and a change would erase them on all nodes.
         with pytest.raises(ConflictError):
             node.policies.change(A, {"writers": ()}).result()
         node.policies.remove(A).result()

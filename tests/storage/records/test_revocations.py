@@ -1,4 +1,4 @@
-"""A revoked certificate is refused at once, for ever, and nothing that a peer writes undoes it."""
+"""Tests that certificate revocation is immediate and permanent."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def test_a_node_is_refused_as_soon_as_its_certificate_is_revoked_and_back_with_a
             known.refuse(NODE, shown)
     revocations.refuse(NODE + 1, None)
     revocations.refuse(NODE, NEW)
-    revocations.refuse(NODE, None)  # also where it shows none
+    revocations.refuse(NODE, None)  # also without a certificate
 
 
 def test_revoking_twice_changes_nothing(node: Repository) -> None:

@@ -1,4 +1,4 @@
-"""What a node is there for is the same for all who ask, and stays as long as nobody changes it."""
+"""Tests for storing and changing node roles."""
 
 from aeorsync.storage.records.roles import ROLES, RoleSettings
 from aeorsync.storage.repository import Repository

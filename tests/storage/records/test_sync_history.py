@@ -1,4 +1,4 @@
-"""The ledger remembers every cycle, and never stands in the way of one."""
+"""Tests that the sync history records every cycle and never makes one fail."""
 
 import os
 import sqlite3

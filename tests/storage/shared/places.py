@@ -23,7 +23,7 @@ def many(count: int, seed: int = 1, size: int = 100_000) -> list[StoredChunk]:
 
 
 class Place(ExitStack):
-    """What is opened here is closed at the end of the ``with`` block."""
+    """A schema and a bucket. Everything opened through it closes with the ``with`` block."""
 
     def __init__(self, server: Server) -> None:
         super().__init__()
@@ -31,7 +31,7 @@ class Place(ExitStack):
         self.conninfo = self.schema()
 
     def schema(self) -> str:
-        """Another database, which is empty."""
+        """Create another empty schema and return its connection string."""
         return self.enter_context(self.server.schema())
 
     def open(self, conninfo: str = "", bucket: Bucket | None = None, node: int = 7) -> SharedStore:
@@ -41,7 +41,7 @@ class Place(ExitStack):
     def start(
         self, conninfo: str = "", bucket: Bucket | None = None, node: int = 7
     ) -> SharedStore:
-        """Open it, and begin a run."""
+        """Open the store and begin a run."""
         store = self.open(conninfo, bucket, node)
         store.begin_run()
         return store

@@ -1,4 +1,4 @@
-"""The process with the lease does the work of the caretaker, or makes way."""
+"""Tests that the lease holder does the leader's work or restarts."""
 
 from contextlib import suppress
 from unittest.mock import AsyncMock, Mock, patch

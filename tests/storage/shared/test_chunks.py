@@ -1,4 +1,4 @@
-"""Chunks move between the database and packs, and no reader notices."""
+"""Tests that chunks stay readable while moving between the database and packs."""
 
 from unittest.mock import patch
 
@@ -34,7 +34,7 @@ def drop(place: Place, store: SharedStore, chunks: list[StoredChunk]) -> None:
 
 
 def hide(place: Place, store: SharedStore, name: str) -> bool:
-    """The first pack is not found for a moment."""
+    """Make the first pack disappear for the duration of one read."""
     body = place.bucket.get(name).bytes()
     place.bucket.delete(name)
     assert store.chunks(ids(FIRST)) == []
@@ -56,7 +56,7 @@ def test_chunks_go_from_the_database_to_a_pack_and_out_of_one_that_is_mostly_gar
     drop(place, store, FIRST[3:])
     done = compact(store)
     assert (done.packs, done.moved_bytes) == (1, 3 * SIZE)
-    # The old one stays for those who still read it.
+    # The old pack is retained for now.
     assert (len(place.objects()), has_all(store, *few, *FIRST[:3])) == (3, True)
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")
     compact(store)
