@@ -27,7 +27,7 @@ def expected(node: Repository, paths: list[str]) -> set[bytes]:
 
 
 @pytest.mark.parametrize("behind", [100_000, 3])
-def test_it_follows_every_change_as_looking_at_everything_would(
+def test_incremental_readable_set_matches_a_full_scan(
     node: Repository, clock: FakeClock, behind: int
 ) -> None:
     draw, found = random.Random(7), Readable(node, ACCESS, clock)
@@ -48,7 +48,7 @@ def test_it_follows_every_change_as_looking_at_everything_would(
                 assert found.find(list(map(chunk_id, bodies))) == expected(node, paths)
 
 
-def test_only_what_rules_can_reach_is_walked(node: Repository, clock: FakeClock) -> None:
+def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: FakeClock) -> None:
     put(node, "/open/a", b"a")
     put(node, "/hidden/b", b"b")
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
@@ -58,13 +58,13 @@ def test_only_what_rules_can_reach_is_walked(node: Repository, clock: FakeClock)
     assert [call.args[1] for call in walk.call_args_list] == ["/open", "/single"]
 
 
-def test_what_nobody_may_read_is_not_looked_for(node: Repository, clock: FakeClock) -> None:
+def test_no_lookup_happens_without_read_access(node: Repository, clock: FakeClock) -> None:
     put(node, "/open/a", b"a")
     with patch.object(node, "view", side_effect=AssertionError):
         assert Readable(node, NOTHING, clock).find([chunk_id(b"a")]) == set()
 
 
-def test_bounds_hold_all_that_is_allowed() -> None:
+def test_bounds_cover_all_allowed_paths() -> None:
     assert EVERYTHING.bounds(Op.READ) == ["/"]
     assert NOTHING.bounds(Op.READ) == []
     assert ACCESS.bounds(Op.READ) == ["/open", "/single"]
@@ -76,7 +76,7 @@ def test_bounds_hold_all_that_is_allowed() -> None:
     assert both.bounds(Op.READ) == ["/a"]
 
 
-def test_who_brought_what_is_remembered_by_owner_for_a_day(
+def test_uploaded_chunks_are_remembered_per_owner_for_a_day(
     node: Repository, clock: FakeClock
 ) -> None:
     ids = [chunk_id(b"%d" % number) for number in range(1000)]
@@ -96,7 +96,7 @@ def test_who_brought_what_is_remembered_by_owner_for_a_day(
     assert len(UPLOADED.all(node)) == 1
 
 
-def test_the_eldest_are_forgotten_when_there_are_too_many(
+def test_oldest_upload_records_are_dropped_at_the_limit(
     node: Repository, clock: FakeClock
 ) -> None:
     brought = UploadedChunks(node.store, clock, limit=100)
@@ -108,7 +108,7 @@ def test_the_eldest_are_forgotten_when_there_are_too_many(
     assert UploadedChunks(node.store, clock).held(b"a" * 16, ids) == set(ids[60:])
 
 
-def test_a_set_of_ids_is_asked_by_time() -> None:
+def test_id_set_filters_and_expires_by_time() -> None:
     ids = IdSet()
     ids.add([b"a", b"b"], 10)
     ids.add([b"b", b"c"], 20)
