@@ -9,7 +9,7 @@ from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, wr
 from aeorsync.storage.records.accounts import new_root_key
 
 
-def test_of_nodes_that_start_at_once_the_first_makes_the_common_identity(tmp_path: Path) -> None:
+def test_first_writer_of_a_shared_identity_file_wins(tmp_path: Path) -> None:
     path = tmp_path / "identity"
     first, second = (
         Identity(DataFolder.fresh_key().to_text(), new_root_key(0)[1]) for _ in range(2)
