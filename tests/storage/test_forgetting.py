@@ -30,7 +30,7 @@ def buried(node: Repository) -> tuple[bytes, Entry]:
     return b"a", entry_at(node, "/a")
 
 
-def test_a_forgotten_grave_leaves_no_trace_but_in_the_tree_of_graves(tmp_path: Path) -> None:
+def test_dropping_a_tombstone_changes_only_the_tombstone_tree(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         grave, told = buried(node), []
         put(node, "/kept", b"1")
@@ -43,7 +43,7 @@ def test_a_forgotten_grave_leaves_no_trace_but_in_the_tree_of_graves(tmp_path: P
         assert (entry_at(again, "/a"), files(again)) == (None, {"/kept": b"1"})
 
 
-def test_who_reads_the_state_before_goes_on_reading_it(tmp_path: Path) -> None:
+def test_open_view_still_sees_dropped_tombstones(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         put_many(node, [f"/d/{number}" for number in range(299)])
         do(node, delete, "/d", recursive=True)
@@ -60,7 +60,7 @@ def test_who_reads_the_state_before_goes_on_reading_it(tmp_path: Path) -> None:
             assert list(view.tombstones()) == []
 
 
-def test_a_grave_that_changed_meanwhile_stays_as_does_a_path_that_lives_again(
+def test_changed_tombstone_or_recreated_path_is_not_dropped(
     node: Repository,
 ) -> None:
     old, new = buried(node), buried(node)
@@ -69,7 +69,7 @@ def test_a_grave_that_changed_meanwhile_stays_as_does_a_path_that_lives_again(
     assert (node.forget([new]).result(30), files(node)) == (0, {"/a": b"2"})
 
 
-def test_an_operation_that_fails_forgets_nothing_and_an_edit_in_the_same_commit_wins(
+def test_failed_operation_drops_no_tombstone_and_an_edit_in_the_commit_wins(
     node: Repository,
 ) -> None:
     key, entry = buried(node)
@@ -86,7 +86,7 @@ def test_an_operation_that_fails_forgets_nothing_and_an_edit_in_the_same_commit_
     assert files(node) == {"/a": b"2"}
 
 
-def test_what_a_node_knows_outlives_its_runs(tmp_path: Path) -> None:
+def test_version_vector_survives_restarts(tmp_path: Path) -> None:
     known = []
     for number in range(3):
         with closing(open_repository(tmp_path)) as node:
@@ -98,7 +98,7 @@ def test_what_a_node_knows_outlives_its_runs(tmp_path: Path) -> None:
     assert known[2][99] == 3
 
 
-def test_a_path_written_again_is_no_conflict_where_the_grave_is_not_forgotten(
+def test_recreated_path_does_not_conflict_with_a_tombstone_on_a_peer(
     node: Repository, other: Repository
 ) -> None:
     grave = buried(node)
