@@ -15,7 +15,7 @@ WORDS = st.sampled_from(["put", "edit", "edit", "read", "pull"])
 
 @settings(max_examples=30)
 @given(st.lists(st.tuples(WORDS, st.integers(0, 1), st.integers(0, 1)), min_size=8, max_size=30))
-def test_what_was_dropped_had_been_seen_by_what_was_kept(
+def test_every_dropped_version_was_seen_by_a_retained_version(
     steps: list[tuple[str, int, int]],
 ) -> None:
     nodes = [memory_repository(1), memory_repository(2)]
