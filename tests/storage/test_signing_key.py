@@ -27,7 +27,7 @@ def keys():
     return [DataFolder.fresh_key() for _ in range(3)]
 
 
-def test_new_data_takes_any_key_and_no_other_afterwards(node, keys):
+def test_new_data_accepts_any_key_and_then_rejects_other_keys(node, keys):
     assert not has_run(node)
     bind_key(node, keys[0], FILE)
     bind_key(node, keys[0], FILE)
@@ -39,7 +39,7 @@ def test_new_data_takes_any_key_and_no_other_afterwards(node, keys):
     bind_key(node, keys[0], FILE)
 
 
-def test_another_key_begins_once_somebody_chose_it_and_only_that_one(node, keys):
+def test_key_changes_only_to_the_explicitly_chosen_key(node, keys):
     bind_key(node, keys[0], FILE)
     choose(node, keys[1])
     with pytest.raises(StartupError):
@@ -57,7 +57,7 @@ def test_imported_files_have_no_key_yet(node, tmp_path):
     assert load_or_create_key(folder, node) == folder.kept_key()
 
 
-def test_data_of_before_learns_its_key_and_never_gets_a_new_one(node, tmp_path, keys):
+def test_legacy_data_adopts_its_key_and_never_gets_a_new_one(node, tmp_path, keys):
     folder = DataFolder(tmp_path)
     node.set_note("cron", "gc", b"")  # all that the first release left of an identity file
     with pytest.raises(StartupError, match="is gone; nothing was changed"):
@@ -70,7 +70,7 @@ def test_data_of_before_learns_its_key_and_never_gets_a_new_one(node, tmp_path, 
         load_or_create_key(folder, node)
 
 
-def test_a_node_that_left_goes_on_wherever_that_was_cut_short(node, tmp_path, keys):
+def test_interrupted_leave_keeps_a_usable_key(node, tmp_path, keys):
     folder = DataFolder(tmp_path)
     folder.save_signing_key(keys[0])
     assert load_or_create_key(folder, node) == keys[0]
@@ -91,7 +91,7 @@ def settings(file):
     return load({"auth": f"file://{file}"}, {})
 
 
-def test_an_identity_file_is_made_for_new_data_alone(tmp_path, keys):
+def test_identity_file_is_created_only_for_new_data(tmp_path, keys):
     file, old = tmp_path / "identity", memory_repository()
     bind_key(old, keys[0], FILE)
     with pytest.raises(StartupError, match="see that this is mounted") as refused:
@@ -104,7 +104,7 @@ def test_an_identity_file_is_made_for_new_data_alone(tmp_path, keys):
     assert (found.identity, found.new_root_key) == (made.identity, None)
 
 
-def test_of_two_machines_that_begin_at_once_the_second_makes_no_keys(node, tmp_path):
+def test_second_of_two_concurrently_starting_machines_creates_no_keys(node, tmp_path):
     here, there = (identity_keys(settings(tmp_path / name), node) for name in ("here", "there"))
     key = here.begin(node)
     with pytest.raises(StartupError, match="from another machine that has it"):
