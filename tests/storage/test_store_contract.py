@@ -79,7 +79,7 @@ def test_quarantined_chunks_are_gone_until_they_are_put_again(store: Store) -> N
         assert has_all(store, sound)
 
 
-def test_a_chunk_that_came_after_a_reader_had_missed_it_is_not_quarantined(store: Store) -> None:
+def test_chunk_stored_after_a_failed_read_is_not_quarantined(store: Store) -> None:
     keep(store, A)
     store.put_chunks([B])
     store.quarantine([A.id, B.id])
@@ -87,7 +87,7 @@ def test_a_chunk_that_came_after_a_reader_had_missed_it_is_not_quarantined(store
     assert not LOST.all(store)
 
 
-def test_chunks_are_listed_in_pages_by_name_and_as_they_lie(
+def test_chunks_are_listed_in_pages_by_id_and_by_location(
     store: Movable, clock: FakeClock
 ) -> None:
     began, many = clock.now, [chunk(b"%d" % number * 100) for number in range(10)]
@@ -103,7 +103,7 @@ def test_chunks_are_listed_in_pages_by_name_and_as_they_lie(
     assert (store.places(places[4], 3), store.others()) == (places[5:8], [])
 
 
-def test_what_is_swept_is_gone_and_compacting_loses_nothing_else(
+def test_sweep_removes_chunks_and_compaction_keeps_the_rest(
     store: Store, clock: FakeClock
 ) -> None:
     many, (first, *rest) = [chunk(b"%d" % number * 100) for number in range(50)], sorted(NODES)
@@ -117,7 +117,7 @@ def test_what_is_swept_is_gone_and_compacting_loses_nothing_else(
     assert store.chunks(ids(many)) == many[:10]
 
 
-def test_what_is_touched_or_comes_again_is_not_swept_for_a_while_but_to_ask_changes_nothing(
+def test_touching_or_rewriting_protects_a_chunk_but_querying_does_not(
     store: Store, clock: FakeClock
 ) -> None:
     keep(store, A, B, again := chunk(b"again"))
@@ -130,7 +130,7 @@ def test_what_is_touched_or_comes_again_is_not_swept_for_a_while_but_to_ask_chan
     assert store.missing(ids([A, B, again])) == {B.id}
 
 
-def test_nothing_is_swept_whose_permit_is_gone(store: Store) -> None:
+def test_sweep_requires_a_valid_permit(store: Store) -> None:
     keep(store, A)
     for valid, goes in ((None, False), (b"another", False), (b"this one", True)):
         if valid is not None:
@@ -163,7 +163,7 @@ def test_a_commit_on_an_old_head_changes_nothing(store: Store) -> None:
         store.node(NAME)
 
 
-def test_an_incarnation_goes_on_only_in_the_store_that_began_it(store: Store) -> None:
+def test_only_the_store_that_started_an_incarnation_continues_it(store: Store) -> None:
     assert store.own_incarnation is None
     step(store)
     assert store.own_incarnation is None
@@ -173,7 +173,7 @@ def test_an_incarnation_goes_on_only_in_the_store_that_began_it(store: Store) ->
     assert store.own_incarnation == began
 
 
-def test_the_feed_is_read_in_pages_names_roots_by_their_latest_time_and_can_be_trimmed(
+def test_feed_is_paged_maps_roots_to_the_latest_seq_and_can_be_trimmed(
     store: Store,
 ) -> None:
     for root in (b"1", b"2", b"3", b"1", b"5"):
@@ -224,7 +224,7 @@ def test_dropped_nodes_go_with_the_next_commit_unless_a_view_needs_them(store: S
     assert store.missing_nodes([NAME]) == {NAME}
 
 
-def test_nodes_of_no_head_can_be_put_and_asked_for(store: Movable) -> None:
+def test_unreferenced_tree_nodes_can_be_stored_and_read(store: Movable) -> None:
     store.put_nodes(NODES)
     first, *rest = NODES
     assert store.missing_nodes([*NODES, NONE]) == {NONE}
@@ -234,7 +234,7 @@ def test_nodes_of_no_head_can_be_put_and_asked_for(store: Movable) -> None:
     assert store.nodes(first, 2) == {name: NODES[name] for name in rest[:2]}
 
 
-def test_nodes_born_until_the_kept_place_outlive_their_heads_also_if_made_again(
+def test_tree_nodes_born_up_to_the_kept_seq_are_retained_even_if_recreated(
     store: Store,
 ) -> None:
     def replace_in_turn(*names: bytes) -> None:
@@ -254,7 +254,7 @@ def test_nodes_born_until_the_kept_place_outlive_their_heads_also_if_made_again(
     assert store.missing_nodes([three, four]) == {three}
 
 
-def test_what_a_store_takes_over_replaces_what_it_had(store: Movable) -> None:
+def test_take_over_replaces_the_store_metadata(store: Movable) -> None:
     commit_once(store)
     store.set_note("links", "old", b"1")
     head = Head(b"r" * 32, b"g" * 32, 50, 77, 5, 6, 9)
