@@ -144,7 +144,7 @@ class World:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_the_past_and_forks_read_what_was_there_whatever_happens(
+def test_snapshots_and_forks_match_the_model_under_random_operations(
     tmp_path: Path, seed: int
 ) -> None:
     world = World(tmp_path, Random(seed))
@@ -163,14 +163,14 @@ def test_a_fork_that_is_gone_cannot_be_written(node: Repository) -> None:
     assert files(node) == {}
 
 
-def test_a_fork_refuses_what_only_the_present_tree_can_do(node: Repository) -> None:
+def test_fork_rejects_merging_peer_entries(node: Repository) -> None:
     fork = ForkRevision(node, alone(node, snapshots.make_fork, "f", ""))
     put(node, "/a", b"1")
     with pytest.raises(BadRequestError, match="in a fork"):
         do(fork, lambda draft: draft.merge(b"a", entry_at(node, "/a"), 8))
 
 
-def test_to_restore_what_is_as_it_was_writes_nothing(node: Repository) -> None:
+def test_restoring_an_unchanged_folder_writes_nothing(node: Repository) -> None:
     put(node, "/d/b", b"1")
     trees, head = snapshot(node, "s").trees, node.head
     alone(node, restoring.restore_path, "/d", trees)
