@@ -42,7 +42,7 @@ def edit(node: Repository, data: bytes, base: Version, *, refuses: bool = False)
 # Bases
 
 
-def test_an_edit_of_an_older_version_stays_beside_what_came_since(node: Repository) -> None:
+def test_edit_of_an_older_version_conflicts_with_the_newer_one(node: Repository) -> None:
     base = put(node, "/f", b"1")
     put(node, "/f", b"theirs")
     assert edit(node, b"mine", base).is_conflict
@@ -50,7 +50,7 @@ def test_an_edit_of_an_older_version_stays_beside_what_came_since(node: Reposito
     assert {version.base for version in sides(node)} == {content_hash(b"1")}
 
 
-def test_who_edits_the_bytes_does_not_overrule_who_changed_the_mode(node: Repository) -> None:
+def test_content_edit_conflicts_with_a_concurrent_mode_change(node: Repository) -> None:
     base = put(node, "/f", b"1")
     put(node, "/f", b"1", executable=True)
     assert edit(node, b"mine", base).is_conflict
@@ -91,7 +91,7 @@ def test_an_edit_of_the_winner_leaves_the_losers_alone(node: Repository, *, refu
     assert texts(node) == [b"edited", b"loser"]
 
 
-def test_to_make_both_sides_equal_ends_the_conflict(node: Repository) -> None:
+def test_making_both_versions_equal_resolves_the_conflict(node: Repository) -> None:
     loser, _ = conflict(node, "/f")
     assert not edit(node, b"winner", loser).is_conflict
     assert texts(node) == [b"winner"]
@@ -107,7 +107,7 @@ def test_an_edit_brings_back_what_was_deleted_meanwhile(node: Repository) -> Non
 # Deleting
 
 
-def test_a_delete_does_not_touch_what_it_had_not_seen(node: Repository) -> None:
+def test_delete_does_not_remove_an_unseen_version(node: Repository) -> None:
     late = Delete("/f", put(node, "/f", b"1").context)
     put(node, "/f", b"2")
     with pytest.raises(PreconditionError):
@@ -128,7 +128,7 @@ def test_to_delete_one_side_does_not_drop_the_other(
     assert texts(node) == [stays]
 
 
-def test_what_has_not_come_here_yet_cannot_be_deleted_here(
+def test_deleting_a_version_that_has_not_arrived_is_rejected(
     node: Repository, other: Repository
 ) -> None:
     """Otherwise the deletion would be confirmed, and the file would reappear on arrival."""
@@ -143,7 +143,7 @@ def test_what_has_not_come_here_yet_cannot_be_deleted_here(
     assert files(other) == {"/b": b"stays"}
 
 
-def test_what_is_gone_or_even_forgotten_may_be_deleted_again(node: Repository) -> None:
+def test_deleting_a_missing_or_expired_path_succeeds(node: Repository) -> None:
     assert commit(node, Delete("/never")).deletes == [Done("/never")]
     gone = Delete("/a", put(node, "/a", b"1").context)
     commit(node, gone, knows=True)
@@ -153,7 +153,7 @@ def test_what_is_gone_or_even_forgotten_may_be_deleted_again(node: Repository) -
     assert entry_at(node, "/a") is None
 
 
-def test_a_folder_goes_only_after_what_is_in_it_or_else_refuses_the_whole(
+def test_deleting_a_non_empty_folder_rejects_the_whole_batch(
     node: Repository,
 ) -> None:
     put_many(node, ["/b", "/d/a", "/d/e/b"])
@@ -182,7 +182,7 @@ def test_a_path_may_change_its_kind_in_one_step(node: Repository) -> None:
 # Rejecting conflicts
 
 
-def test_refusing_lets_current_bases_pass(node: Repository) -> None:
+def test_reject_conflicts_mode_accepts_current_bases(node: Repository) -> None:
     edit(node, b"2", put(node, "/f", b"1"), refuses=True)
     commit(node, stated(node, "/b", b"2", base=()), refuses=True)
     commit(node, stated(node, "/b", b"3"), refuses=True)
@@ -198,7 +198,7 @@ SINCE = {
 
 
 @pytest.mark.parametrize("case", SINCE)
-def test_refusing_lets_no_other_base_pass(node: Repository, case: str) -> None:
+def test_reject_conflicts_mode_rejects_stale_bases(node: Repository, case: str) -> None:
     base = put(node, "/a", b"1").context
     SINCE[case](node)
     head, late = node.head, stated(node, "/a", b"3", () if case == "made" else base)
@@ -214,7 +214,7 @@ NAMES = ("/a", "/b", "/d/a", "/d/e/a")
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_nothing_that_was_committed_is_lost_unless_its_writer_had_seen_it(
+def test_committed_version_is_replaced_only_by_a_writer_that_saw_it(
     node: Repository, seed: int
 ) -> None:
     """Each client knows only its own writes, so the other client's versions must remain."""
@@ -244,7 +244,7 @@ def test_nothing_that_was_committed_is_lost_unless_its_writer_had_seen_it(
 
 
 @pytest.mark.parametrize("writes", range(6))
-def test_a_bundle_that_fails_half_way_leaves_nothing(node: Repository, writes: int) -> None:
+def test_batch_that_fails_partway_changes_nothing(node: Repository, writes: int) -> None:
     put_many(node, ["/a", "/d/b"])
     before = node.head, files(node)
     puts = [stated(node, "/d/b", b"new"), stated(node, "/e/a", b"new"), link("/l")]
@@ -260,7 +260,7 @@ def test_a_bundle_that_fails_half_way_leaves_nothing(node: Repository, writes: i
     assert (node.head, files(node)) == before
 
 
-def test_commits_at_once_leave_all_of_one_and_nothing_of_the_others(node: Repository) -> None:
+def test_only_one_concurrent_batch_succeeds_when_conflicts_are_rejected(node: Repository) -> None:
     base = {path: put(node, path, b"0").context for path in ("/a", "/b", "/c")}
     bundles = [[stated(node, path, b"%d" % n, base[path]) for path in base] for n in range(1, 17)]
     with ThreadPoolExecutor(8) as pool:
@@ -269,7 +269,7 @@ def test_commits_at_once_leave_all_of_one_and_nothing_of_the_others(node: Reposi
     assert len(set(files(node).values())) == 1
 
 
-def test_what_is_committed_at_once_without_refusing_is_all_kept(node: Repository) -> None:
+def test_concurrent_edits_are_all_kept_when_conflicts_are_allowed(node: Repository) -> None:
     base, bodies = put(node, "/f", b"0"), [b"%d" % number for number in range(1, 9)]
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda body: edit(node, body, base), bodies))
