@@ -32,7 +32,7 @@ def beside(node: Repository, other: Repository) -> Version:
     return first
 
 
-def test_one_keeps_the_file_and_the_other_the_copy_and_both_stay(
+def test_users_who_keep_different_versions_keep_both(
     node: Repository, other: Repository, beside: Version
 ) -> None:
     do(node, give_up, "/f", beside.id)
@@ -43,7 +43,7 @@ def test_one_keeps_the_file_and_the_other_the_copy_and_both_stay(
     assert node.head.root == other.head.root
 
 
-def test_what_stays_keeps_its_author_is_no_conflict_and_goes_if_the_same_person_deletes_it(
+def test_kept_version_retains_its_author_and_the_same_user_can_delete_it(
     node: Repository, other: Repository, beside: Version
 ) -> None:
     delete(node, winner(node, "/f"), who=5)
@@ -56,7 +56,7 @@ def test_what_stays_keeps_its_author_is_no_conflict_and_goes_if_the_same_person_
     assert get(node, "/f") is get(other, "/f") is None
 
 
-def test_what_somebody_kept_is_new_to_who_deletes_it_under_its_old_name_not_to_who_edits_it(
+def test_old_id_of_a_kept_version_works_for_edits_but_not_others_deletions(
     node: Repository, other: Repository, beside: Version
 ) -> None:
     delete(node, winner(node, "/f"), who=5)
@@ -92,7 +92,7 @@ def test_of_equal_files_only_the_one_that_was_seen_is_deleted(
 
 @pytest.mark.parametrize("count", [2, 3, 4])
 @pytest.mark.parametrize("seed", range(10))
-def test_whoever_keeps_one_version_each_never_loses_all(count: int, seed: int) -> None:
+def test_concurrent_resolutions_never_lose_all_versions(count: int, seed: int) -> None:
     """Each user keeps one version, through a synced folder or by picking it.
 
     Nodes may sync between any two steps.
