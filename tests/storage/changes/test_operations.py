@@ -51,7 +51,7 @@ def names(node: Repository, folder: str) -> list[str]:
         return [child.path for child in view.children(folder)]
 
 
-def test_a_file_is_read_back_in_its_folders_whose_listings_skip_what_lies_deeper(
+def test_files_are_read_back_and_listings_show_only_direct_children(
     node: Repository,
 ) -> None:
     put_many(node, ["/a", "/a.txt", "/b/x/y", "/b!", "/b/z", "/c"], b"hello")
@@ -61,7 +61,7 @@ def test_a_file_is_read_back_in_its_folders_whose_listings_skip_what_lies_deeper
     assert winner(node, "/b/x").kind == Kind.DIRECTORY
 
 
-def test_an_overwrite_keeps_the_creation_time_and_the_mode_and_the_same_again_changes_nothing(
+def test_overwrite_keeps_creation_time_and_mode_and_a_repeat_is_a_no_op(
     node: Repository,
 ) -> None:
     first = put(node, "/a", b"x", executable=True, mtime=5)
@@ -72,7 +72,7 @@ def test_an_overwrite_keeps_the_creation_time_and_the_mode_and_the_same_again_ch
     assert (put(node, "/a", b"y"), node.head) == (second, head)
 
 
-def test_a_folder_outlives_its_last_file_and_goes_with_all_in_it_only_when_asked(
+def test_empty_folder_remains_and_a_non_empty_one_needs_recursive_delete(
     node: Repository,
 ) -> None:
     put_many(node, ["/d/a", "/e/f/a"])
@@ -85,7 +85,7 @@ def test_a_folder_outlives_its_last_file_and_goes_with_all_in_it_only_when_asked
     assert (files(node), names(node, "/")) == ({}, [])
 
 
-def test_a_deleted_file_is_a_grave_and_can_be_restored_or_made_again(node: Repository) -> None:
+def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(node: Repository) -> None:
     put(node, "/a", b"x")
     do(node, delete, "/a")
     assert get(node, "/a") is None
@@ -158,7 +158,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_what_does_not_fit_is_refused_and_changes_nothing(node: Repository, case: str) -> None:
+def test_invalid_operation_is_rejected_and_changes_nothing(node: Repository, case: str) -> None:
     put_many(node, ["/d/a", f"/d{LONG}", "/other"])
     link(node, "/l", "/other")
     (error, words, *operation), head = REFUSED[case], node.head
@@ -188,7 +188,7 @@ def test_conditions_are_checked_before_anything_is_written(node: Repository) -> 
 
 
 @patch.object(draft, "MAX_OPEN_VERSIONS", 5)
-def test_versions_of_one_path_cannot_be_piled_up_without_end(node: Repository) -> None:
+def test_number_of_conflicting_versions_per_path_is_limited(node: Repository) -> None:
     conflict(node, "/a", b"1", b"2", b"3", b"4", b"5")
     with pytest.raises(ConflictError, match="resolve them first"):
         put(node, "/a", b"one more", base=())
@@ -202,7 +202,7 @@ def test_an_operation_that_fails_does_not_hurt_its_neighbours(node: Repository) 
     assert len(files(node)) == 10
 
 
-def test_stamps_go_up_when_the_clock_goes_back_but_follow_none_that_was_far_off(
+def test_stamps_are_monotonic_but_recover_from_a_far_future_clock(
     node: Repository, clock: FakeClock
 ) -> None:
     good, stamps = clock.now, []
@@ -216,7 +216,7 @@ def test_stamps_go_up_when_the_clock_goes_back_but_follow_none_that_was_far_off(
     assert abs(put(node, "/after", b"x").updated - good) < 60_000
 
 
-def test_no_dot_is_minted_twice_whatever_copy_was_put_back(
+def test_restored_backup_never_reuses_a_dot(
     tmp_path: Path, other: Repository
 ) -> None:
     with closing(open_repository(tmp_path / "a")) as first:
@@ -234,7 +234,7 @@ def test_no_dot_is_minted_twice_whatever_copy_was_put_back(
 
 
 @pytest.mark.parametrize("operation", [rename, copy_as])
-def test_what_takes_the_place_of_something_does_so_in_one_commit(
+def test_replacing_rename_or_copy_is_a_single_commit(
     node: Repository, operation: object
 ) -> None:
     for path in ("/d/a", "/d/e/b", "/x/y/c", "/f"):
