@@ -53,7 +53,7 @@ def test_resolving_to_the_deletion_deletes(node: Repository, other: Repository) 
     assert (files(node), files(other), conflicts(other)) == ({}, {}, [])
 
 
-def test_a_version_given_up_here_makes_no_conflict_with_an_edit_of_the_other_one_there(
+def test_discarding_the_loser_does_not_conflict_with_an_edit_of_the_winner(
     node: Repository, other: Repository
 ) -> None:
     loser, shown = put(node, "/f", b"given up"), put(other, "/f", b"shown")
@@ -73,7 +73,7 @@ def keep(node: Repository, path: str, *how: object) -> list[str]:
     return [copy.path for copy in do(node, keep_both, path, *how)[1]]
 
 
-def test_what_does_not_stay_is_saved_under_the_name_with_its_time_and_mode(
+def test_keep_both_saves_the_loser_under_the_name_with_its_mtime_and_mode(
     node: Repository,
 ) -> None:
     put(node, "/d/plan.txt", b"loser", base=(), mtime=5_000_000_001, executable=True)
@@ -84,7 +84,7 @@ def test_what_does_not_stay_is_saved_under_the_name_with_its_time_and_mode(
     assert (copy.mtime, copy.executable, conflicts(node)) == (5_000_000_001, True, [])
 
 
-def test_another_than_the_winner_may_stay_and_a_number_that_is_taken_is_skipped(
+def test_keep_both_can_pick_a_loser_and_skips_numbers_in_use(
     node: Repository,
 ) -> None:
     put(node, "/old 2", b"other")
@@ -103,14 +103,14 @@ def test_another_than_the_winner_may_stay_and_a_number_that_is_taken_is_skipped(
         ("é" * 127, "é" * 126 + " 2"),
     ],
 )
-def test_several_are_numbered_before_their_ending_and_never_too_long(
+def test_copies_are_numbered_before_the_extension_within_the_length_limit(
     node: Repository, name: str, second: str
 ) -> None:
     conflict(node, "/f", b"3rd", b"2nd", b"1st")
     assert keep(node, "/f", name) == [f"/{name}", f"/{second}"]
 
 
-def test_without_a_name_copies_are_called_as_synced_folders_call_them(node: Repository) -> None:
+def test_default_copy_name_matches_conflict_copies_in_synced_folders(node: Repository) -> None:
     conflict(node, "/d/" + "n" * 255, b"3rd", b"2nd", b"1st")
     copies = keep(node, "/d/" + "n" * 255, "")
     assert len(set(copies)) == 2
@@ -146,7 +146,7 @@ def test_a_symlink_is_saved_as_the_link_it_is(node: Repository) -> None:
 
 
 @pytest.mark.parametrize(("pick", "copies", "path"), [(None, [], "/f"), ("loser", ["/g"], "/g")])
-def test_an_edit_goes_on_under_the_name_only_if_its_deletion_is_picked(
+def test_edit_is_saved_as_a_copy_only_if_the_deletion_is_picked(
     node: Repository, pick: str | None, copies: list[str], path: str
 ) -> None:
     first = put(node, "/f", b"first")
@@ -156,7 +156,7 @@ def test_an_edit_goes_on_under_the_name_only_if_its_deletion_is_picked(
     assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
 
 
-def test_a_deleted_folder_is_not_what_stays(node: Repository, other: Repository) -> None:
+def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(node: Repository, other: Repository) -> None:
     put(node, "/f/old", b"old")
     exchange(node, other)
     put(other, "/f/in", b"in")
@@ -169,7 +169,7 @@ def test_a_deleted_folder_is_not_what_stays(node: Repository, other: Repository)
     assert not winner(node, "/f").deleted
 
 
-def test_where_the_client_may_not_make_the_copy_nothing_changes(node: Repository) -> None:
+def test_keep_both_changes_nothing_without_permission_for_the_copy(node: Repository) -> None:
     conflict(node, "/f")
     with pytest.raises(NotFoundError, match="/g cannot be made with this key"):
         keep(node, "/f", "g", None, Access.of([[("/f", "cru-----")]]))
@@ -227,7 +227,7 @@ def settle_and_undo(nodes: list[Repository], way: str) -> None:
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_the_conflict_is_back_as_it_was_though_undone_on_another_node(
+def test_undo_on_another_node_restores_the_conflict(
     nodes: list[Repository], way: str
 ) -> None:
     assert [one.base for one in shown(nodes[0])] == [content_hash(b"draft")] * 2
@@ -235,7 +235,7 @@ def test_the_conflict_is_back_as_it_was_though_undone_on_another_node(
     settle_and_undo(nodes[::-1], "loser")
 
 
-def test_a_deletion_is_a_side_that_comes_back_again_and_again(nodes: list[Repository]) -> None:
+def test_modify_delete_conflict_can_be_resolved_and_undone_repeatedly(nodes: list[Repository]) -> None:
     WAYS["combine"](nodes[0])
     exchange(*nodes)
     WAYS["delete"](nodes[0])
@@ -246,7 +246,7 @@ def test_a_deletion_is_a_side_that_comes_back_again_and_again(nodes: list[Reposi
         settle_and_undo(nodes[1:] + nodes[:1], way)
 
 
-def test_what_combined_both_is_kept_when_that_is_undone(nodes: list[Repository]) -> None:
+def test_undone_merge_stays_in_the_version_history(nodes: list[Repository]) -> None:
     version = WAYS["combine"](nodes[0])
     take_back(nodes[0], version)
     with nodes[0].view() as view:
@@ -256,7 +256,7 @@ def test_what_combined_both_is_kept_when_that_is_undone(nodes: list[Repository])
 @pytest.mark.parametrize(
     "since", [take_back, lambda node, _: put(node, "/f", b"since")], ids=["undid", "wrote"]
 )
-def test_who_wrote_or_undid_it_since_is_not_overruled(
+def test_undo_is_rejected_after_a_later_write_or_undo(
     nodes: list[Repository], since: Callable
 ) -> None:
     version = WAYS["winner"](nodes[0])
@@ -267,7 +267,7 @@ def test_who_wrote_or_undid_it_since_is_not_overruled(
     assert nodes[0].head.root == root
 
 
-def test_undone_on_two_nodes_at_once_it_is_back_once(nodes: list[Repository]) -> None:
+def test_concurrent_undo_restores_the_conflict_once(nodes: list[Repository]) -> None:
     before, version = shown(nodes[0]), WAYS["loser"](nodes[0])
     exchange(*nodes)
     for node in nodes:
@@ -280,7 +280,7 @@ def test_undone_on_two_nodes_at_once_it_is_back_once(nodes: list[Repository]) ->
 
 
 @pytest.mark.parametrize("has_heard", [True, False], ids=["after the pick", "before all that"])
-def test_an_edit_that_crosses_the_undo_replaces_the_side_it_was_made_from(
+def test_edit_concurrent_with_an_undo_replaces_the_version_it_was_based_on(
     nodes: list[Repository], *, has_heard: bool
 ) -> None:
     if not has_heard:
@@ -294,7 +294,7 @@ def test_an_edit_that_crosses_the_undo_replaces_the_side_it_was_made_from(
     assert [texts(node) for node in nodes] == [[b"theirs, edited", b"ours"]] * 3
 
 
-def test_a_copy_that_somebody_changed_stays(nodes: list[Repository]) -> None:
+def test_undo_keeps_a_copy_that_was_modified(nodes: list[Repository]) -> None:
     version = WAYS["keep both"](nodes[0])
     put(nodes[0], "/g", b"changed")
     assert take_back(nodes[0], version) == ["/g"]
@@ -302,7 +302,7 @@ def test_a_copy_that_somebody_changed_stays(nodes: list[Repository]) -> None:
 
 
 @pytest.mark.parametrize("is_picked", [False, True], ids=["untouched", "the file was picked"])
-def test_of_a_file_and_a_folder_the_folder_stays_and_both_can_be_back(
+def test_file_and_folder_conflict_keeps_the_folder_and_can_be_undone(
     node: Repository, other: Repository, *, is_picked: bool
 ) -> None:
     file = put(node, "/f", b"file")
