@@ -18,7 +18,7 @@ from tests.support.cycles import remove
 from tests.support.repositories import do, exchange, put, put_many
 
 
-def test_the_names_of_a_large_rename_are_put_in_order_once_not_one_by_one(
+def test_large_rename_sorts_its_keys_once(
     node: Repository,
 ) -> None:
     put_many(node, [f"/a/{number:03}" for number in range(200)])
@@ -69,7 +69,7 @@ THEN = {
 
 
 @pytest.mark.parametrize(("then", "listed"), THEN.values(), ids=THEN)
-def test_a_file_with_something_inside_is_listed_as_a_conflict_while_both_are_there(
+def test_file_with_children_is_listed_as_a_conflict_while_both_exist(
     node: Repository, other: Repository, then: Callable, listed: list[str]
 ) -> None:
     put(node, "/d/x/first", b"1")
