@@ -50,7 +50,7 @@ def collect(node: Repository, clock: FakeClock) -> None:
     ],
     ids=["pick the winner", "pick the loser", "delete", "write over both"],
 )
-def test_what_is_given_up_is_kept_on_every_node(node, other, settle, shown, given) -> None:
+def test_discarded_version_is_retained_on_every_node(node, other, settle, shown, given) -> None:
     put(node, "/f", b"first")
     put(other, "/f", b"second")
     exchange(node, other)
@@ -60,7 +60,7 @@ def test_what_is_given_up_is_kept_on_every_node(node, other, settle, shown, give
     assert node.head.root == other.head.root
 
 
-def test_an_edit_is_kept_when_it_is_deleted_on_a_node_that_still_had_the_text_before_it(
+def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(
     node, other
 ) -> None:
     """The tombstone can record only the content that its node had."""
@@ -74,7 +74,7 @@ def test_an_edit_is_kept_when_it_is_deleted_on_a_node_that_still_had_the_text_be
     assert known.version.content.hash == content_hash(b"new")
 
 
-def test_it_is_collected_when_a_deleted_file_is_and_no_sooner(node, clock) -> None:
+def test_discarded_version_expires_at_the_same_time_as_a_deleted_file(node, clock) -> None:
     conflict(node, "/f")
     put(node, "/deleted", b"deleted")
     settled = do(node, resolve, "/f", "winner")
@@ -94,7 +94,7 @@ def test_it_is_collected_when_a_deleted_file_is_and_no_sooner(node, clock) -> No
     assert get(node, "/f") == b"winner"
 
 
-def test_at_a_path_too_long_for_it_nothing_is_kept_and_all_else_goes_on(node) -> None:
+def test_conflict_at_a_very_long_path_resolves_without_retaining_the_loser(node) -> None:
     path = "/" + "/".join([*["d" * 250] * 16, "f" * 70])
     conflict(node, path)
     do(node, resolve, path, "winner")
@@ -104,7 +104,7 @@ def test_at_a_path_too_long_for_it_nothing_is_kept_and_all_else_goes_on(node) ->
 @pytest.mark.parametrize(
     ("included", "passes"), [("/d/plan", True), ("/d/**", True), ("/e/**", False)]
 )
-def test_a_link_takes_all_the_past_of_a_path_where_it_takes_the_path(
+def test_filter_that_passes_a_path_also_passes_its_history(
     node, included, passes
 ) -> None:
     key, version = to_key("/d/plan"), put(node, "/d/plan", b"text")
@@ -136,7 +136,7 @@ def test_the_base_of_a_conflict_is_kept_on_every_node_and_outlives_a_collection(
     [(4, False, True), (4, True, False), (MAX_BASE + 1, False, False)],
     ids=["small", "collected meanwhile", "large"],
 )
-def test_the_base_of_an_edit_that_comes_late_is_kept_if_it_is_small_and_still_here(
+def test_base_of_a_late_edit_is_retained_if_small_and_still_stored(
     node, clock, size, is_collected, is_kept
 ) -> None:
     keep_no_versions(node)
