@@ -59,7 +59,7 @@ def save(
     return version
 
 
-def test_each_save_leaves_the_one_before_it_with_its_time_and_its_author(node, clock) -> None:
+def test_each_save_retains_the_previous_version_with_its_time_and_author(node, clock) -> None:
     first = save(node, clock, b"one", by=Intent(author=7), mtime=5)
     second = save(node, clock, b"two", by=Intent(author=8), executable=True)
     put(node, "/f", b"three")
@@ -86,7 +86,7 @@ def test_what_is_replaced_by_a_move_or_by_a_new_file_after_a_deletion_is_kept(no
     assert past(node) == {b"under the move": "deleted", b"moved": "deleted"}
 
 
-def test_what_was_deleted_while_another_node_wrote_a_new_file_there_is_kept(
+def test_deleted_version_is_retained_despite_a_concurrent_new_file(
     node, other, clock
 ) -> None:
     save(node, clock, b"hers")
@@ -102,7 +102,7 @@ def test_what_was_deleted_while_another_node_wrote_a_new_file_there_is_kept(
         assert ends == {4: "deleted", 3: "replaced"}
 
 
-def test_what_was_moved_is_kept_also_if_it_is_edited_at_once(node, clock) -> None:
+def test_moved_file_is_retained_even_if_edited_immediately(node, clock) -> None:
     save(node, clock, b"old", path="/d/f")
     do(node, rename, "/d", "/e")
     put(node, "/e/f", b"new")
@@ -110,7 +110,7 @@ def test_what_was_moved_is_kept_also_if_it_is_edited_at_once(node, clock) -> Non
 
 
 @pytest.mark.parametrize("ahead_ms", [-20_000, 20_000])
-def test_what_stood_is_kept_also_where_the_clocks_of_nodes_differ(node, clock, ahead_ms) -> None:
+def test_versions_are_retained_despite_clock_skew_between_nodes(node, clock, ahead_ms) -> None:
     there = memory_repository(8, FakeClock(clock.now + ahead_ms))
     put(there, "/f", b"one")
     exchange(node, there)
@@ -119,7 +119,7 @@ def test_what_stood_is_kept_also_where_the_clocks_of_nodes_differ(node, clock, a
     assert past(node) == {b"one": "replaced", b"two": "replaced"}
 
 
-def test_a_deleted_file_with_a_date_in_the_future_is_kept_when_something_new_is_there(
+def test_deleted_file_with_a_future_mtime_is_retained_when_replaced(
     node, clock
 ) -> None:
     save(node, clock, b"a boat", mtime=(clock.now + DAY_MS) * 1_000_000)
@@ -128,7 +128,7 @@ def test_a_deleted_file_with_a_date_in_the_future_is_kept_when_something_new_is_
     assert past(node) == {b"a boat": "deleted"}
 
 
-def test_to_write_the_same_again_leaves_nothing(node, clock) -> None:
+def test_rewriting_the_same_content_adds_no_history(node, clock) -> None:
     for mtime in (1, 2, 3):
         save(node, clock, b"text", mtime=mtime)
     assert past(node) == {}
@@ -145,7 +145,7 @@ def test_every_node_has_the_same_list_also_of_edits_made_while_it_was_away(
     assert [one.version.content.size for one in listed(node)] == [3, 3, 5]
 
 
-def test_who_hears_of_many_edits_page_by_page_keeps_nothing_that_others_keep(
+def test_receiving_edits_page_by_page_does_not_duplicate_history(
     node, other, clock
 ) -> None:
     names = [f"/{n}" for n in range(10)]
@@ -162,7 +162,7 @@ def test_who_hears_of_many_edits_page_by_page_keeps_nothing_that_others_keep(
     assert (other.head.n, other.head.graves) == (written, node.head.graves)
 
 
-def test_what_a_peer_has_kept_already_is_kept_anew_by_who_saves_over_it(
+def test_overwriting_renews_a_history_entry_received_from_a_peer(
     node, other, clock
 ) -> None:
     first = save(node, clock, b"one")
@@ -218,7 +218,7 @@ def test_a_deleted_file_with_an_old_date_is_not_thinned_out_for_an_older_version
     assert (thin(node), past(node)) == (0, {b"first": "replaced", b"second": "deleted"})
 
 
-def test_what_was_thinned_out_does_not_come_back_from_a_node_that_still_has_it(
+def test_thinned_version_is_not_pulled_back_from_a_peer(
     node, other, clock
 ) -> None:
     save(node, clock, b"one", b"two", b"three", stands=2 * SHORTEST_MS)
@@ -229,7 +229,7 @@ def test_what_was_thinned_out_does_not_come_back_from_a_node_that_still_has_it(
         assert make_plan(node, [pack(list(view.tombstones(system=True)))]).new_entries == []
 
 
-def test_what_a_node_that_keeps_nothing_replaces_is_kept_by_the_others(node, clock) -> None:
+def test_version_replaced_by_a_node_without_history_is_retained_by_others(node, clock) -> None:
     old = Repository(MemoryStore(first_head(8), clock), clock, 0)
     save(node, clock, b"one", stands=2 * SHORTEST_MS)
     exchange(node, old)
@@ -268,7 +268,7 @@ def test_a_runaway_writer_leaves_its_first_versions_and_its_last(node, other, cl
     assert b"good again" in past(node)
 
 
-def test_what_somebody_else_replaces_at_once_is_kept(node) -> None:
+def test_version_replaced_immediately_by_another_author_is_retained(node) -> None:
     put(node, "/f", b"hers", by=Intent(author=7))
     put(node, "/f", b"his", by=Intent(author=8))
     assert past(node) == {b"hers": "replaced"}
