@@ -32,7 +32,7 @@ def tell(node: Repository, path: str) -> None:
     node.apply(items, 8).result(10)
 
 
-def test_a_peer_may_tell_of_a_file_that_others_keep_after_garbage_was_collected(
+def test_entry_without_content_is_accepted_for_a_file_placed_elsewhere(
     node: Repository,
 ) -> None:
     tell(node, "/away/film")
@@ -40,12 +40,12 @@ def test_a_peer_may_tell_of_a_file_that_others_keep_after_garbage_was_collected(
     assert not node.placement.owes
 
 
-def test_a_file_that_all_nodes_keep_is_not_taken_without_its_bytes(node: Repository) -> None:
+def test_entry_without_content_is_rejected_for_a_file_placed_here(node: Repository) -> None:
     with pytest.raises(UnavailableError):
         tell(node, "/here/film")
 
 
-def test_a_client_has_to_send_bytes_again_that_were_collected_wherever_they_belong(
+def test_client_must_upload_collected_content_again_wherever_it_is_placed(
     node: Repository, clock: FakeClock
 ) -> None:
     content = node.store_small(b"sent long ago")
@@ -56,7 +56,7 @@ def test_a_client_has_to_send_bytes_again_that_were_collected_wherever_they_belo
         do(node, put_file, "/away/new", file)
 
 
-def test_who_copies_a_file_that_is_not_here_to_where_it_belongs_here_owes_its_bytes(
+def test_copying_a_remote_file_to_a_local_path_makes_its_content_owed(
     node: Repository,
 ) -> None:
     tell(node, "/away/film")
@@ -64,7 +64,7 @@ def test_who_copies_a_file_that_is_not_here_to_where_it_belongs_here_owes_its_by
     assert node.placement.owes
 
 
-def test_what_was_replaced_stays_for_a_day_since_another_node_may_have_copied_it(
+def test_replaced_content_stays_for_a_day_in_case_a_peer_copied_it(
     node: Repository, clock: FakeClock
 ) -> None:
     old = winner(node, "/away/text").content
