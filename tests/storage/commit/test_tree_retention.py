@@ -56,7 +56,7 @@ def test_a_snapshot_stays_readable_through_a_restart_right_after_it(tmp_path: Pa
         assert past(node, kept.trees) == expected
 
 
-def test_without_records_nothing_is_kept(node: Repository) -> None:
+def test_old_tree_nodes_are_not_retained_without_a_snapshot(node: Repository) -> None:
     keep_no_versions(node)
     churn(node)
     put(node, "/x", b"0")
@@ -87,7 +87,7 @@ def test_an_operation_that_failed_keeps_nothing(node: Repository) -> None:
     assert nodes(node) <= before + 2
 
 
-def test_a_peers_tree_is_kept_from_the_moment_its_record_is_here(
+def test_peer_snapshot_tree_is_retained_as_soon_as_its_record_arrives(
     node: Repository, other: Repository
 ) -> None:
     churn(other)
@@ -110,7 +110,7 @@ def test_a_peers_tree_is_kept_from_the_moment_its_record_is_here(
     assert past(node, kept.trees) == expected
 
 
-def test_a_tree_that_never_was_here_is_said_to_be_missing_until_it_came(
+def test_snapshot_tree_is_reported_missing_until_it_arrives(
     node: Repository, other: Repository
 ) -> None:
     churn(other)
@@ -147,7 +147,7 @@ def test_a_disk_that_is_full_when_a_record_comes_stops_no_later_write(
     assert get(node, "/a") == b"1"
 
 
-def test_a_full_disk_lets_no_node_go_that_is_to_be_kept(tmp_path: Path) -> None:
+def test_full_disk_does_not_drop_retained_tree_nodes(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         churn(node)
         expected, trees = files(node), (node.head.root, node.head.graves)
@@ -160,7 +160,7 @@ def test_a_full_disk_lets_no_node_go_that_is_to_be_kept(tmp_path: Path) -> None:
         assert past(node, trees) == expected
 
 
-def test_what_a_record_names_is_kept_if_the_tree_around_it_is_damaged(node: Repository) -> None:
+def test_all_tree_nodes_are_retained_if_the_records_cannot_be_read(node: Repository) -> None:
     snapshot(node, "s")
     node.recheck_trees().result(30)
     [new] = [row for row in node.changes(0, 100) if row.key.startswith(to_key(SNAPSHOTS) + b"\0")]
@@ -171,7 +171,7 @@ def test_what_a_record_names_is_kept_if_the_tree_around_it_is_damaged(node: Repo
     assert node.store._kept == EVERYTHING
 
 
-def test_a_node_that_was_regained_is_kept_for_the_snapshot_that_has_it(tmp_path: Path) -> None:
+def test_repaired_tree_node_is_retained_for_its_snapshot(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         churn(node)
         expected, kept = files(node), snapshot(node, "s")
