@@ -45,7 +45,7 @@ def test_a_dry_run_leaves_no_trace_and_refuses_what_would_be_refused(node: Repos
         PastRevision(node, (node.head.root, node.head.graves)).dry_run(putting("/b"))
 
 
-def test_a_file_that_began_to_arrive_before_the_node_refused_changes_is_refused(
+def test_write_is_rejected_if_the_node_became_read_only_before_its_commit(
     node: Repository,
 ) -> None:
     reasons = list[str]()
@@ -79,7 +79,7 @@ def known_dots(node: Repository) -> list[Dot]:
 
 
 @pytest.mark.parametrize("path", ["/other", "/docs/a", "/docs/new", "/docs/sub/deep/er"])
-def test_what_others_write_meanwhile_stays_or_moves_with_its_folder(
+def test_concurrent_write_stays_or_moves_with_its_folder(
     node: Repository, ready: Callable, path: str
 ) -> None:
     put(node, path, b"newer")
@@ -89,14 +89,14 @@ def test_what_others_write_meanwhile_stays_or_moves_with_its_folder(
     assert files(node) == moved | {path.replace("/docs", "/moved"): b"newer"}
 
 
-def test_who_makes_the_target_meanwhile_keeps_it(node: Repository, ready: Callable) -> None:
+def test_prepared_move_fails_if_the_target_was_created_meanwhile(node: Repository, ready: Callable) -> None:
     put(node, "/moved", b"mine")
     with pytest.raises(AeorError, match="exists already"):
         do(node, ready)
     assert {"/docs/a", "/moved"} <= files(node).keys()
 
 
-def test_what_is_refused_apart_is_judged_by_its_commit(node: Repository) -> None:
+def test_operation_that_failed_in_preparation_is_retried_at_commit(node: Repository) -> None:
     ready = node.run_apart(MOVING)
     put(node, "/docs/a", b"x")
     do(node, ready)
@@ -111,14 +111,14 @@ def in_one_commit(draft: Draft, first: Callable, *others: Callable) -> None:
         operation(draft)
 
 
-def test_an_edit_before_it_in_the_same_commit_counts_as_well(
+def test_prepared_move_sees_earlier_edits_in_the_same_commit(
     node: Repository, ready: Callable
 ) -> None:
     do(node, in_one_commit, partial(delete, path="/docs/a"), ready)
     assert files(node).keys() == {"/moved/b", "/moved/sub/c", "/other"}
 
 
-def test_what_is_edited_after_it_in_the_same_commit_counts_as_it_is_then(
+def test_edits_after_a_prepared_move_in_the_same_commit_apply(
     node: Repository, ready: Callable
 ) -> None:
     after = partial(delete, path="/moved/a"), partial(rename, path="/moved/b", to="/c")
@@ -128,7 +128,7 @@ def test_what_is_edited_after_it_in_the_same_commit_counts_as_it_is_then(
     assert node.store.conflicts(b"", 10) == []
 
 
-def test_a_commit_that_has_to_be_made_again_leaves_nothing_of_the_first_attempt(
+def test_retried_commit_keeps_nothing_from_the_first_attempt(
     node: Repository, ready: Callable
 ) -> None:
     def more(draft: Draft) -> None:
@@ -144,7 +144,7 @@ def test_a_commit_that_has_to_be_made_again_leaves_nothing_of_the_first_attempt(
     assert known_dots(node)
 
 
-def test_its_versions_are_known_like_all_others_also_of_two_at_a_time(
+def test_prepared_operations_use_unique_known_dots(
     node: Repository, ready: Callable
 ) -> None:
     do(node, ready)
@@ -158,7 +158,7 @@ def test_its_versions_are_known_like_all_others_also_of_two_at_a_time(
     assert known_dots(node)
 
 
-def test_however_often_a_folder_moves_the_history_of_its_files_grows_no_longer(
+def test_repeated_folder_moves_do_not_grow_version_vectors(
     node: Repository,
 ) -> None:
     put_many(node, ["/a/x"])
@@ -184,7 +184,7 @@ ACTS = st.one_of(
 
 @settings(max_examples=60)
 @given(before=st.lists(ACTS, max_size=4), long=ACTS, meanwhile=st.lists(ACTS, max_size=3))
-def test_the_outcome_is_that_of_one_after_the_other(
+def test_prepared_operation_gives_the_same_result_as_serial_execution(
     before: list[Callable], long: Callable, meanwhile: list[Callable]
 ) -> None:
     with closing(memory_repository()) as apart, closing(memory_repository()) as plain:
@@ -215,7 +215,7 @@ def _listing(node: Repository) -> tuple[dict[str, bytes], dict[bytes, list[int]]
     }
 
 
-def test_others_do_not_wait_while_each_file_is_cut_into_the_tree_and_asked_about(
+def test_commit_of_a_prepared_move_does_no_per_file_work(
     node: Repository,
 ) -> None:
     put_many(node, [f"/docs/{number}" for number in range(1000)])
