@@ -13,7 +13,7 @@ from tests.support.keeping import Keeps
 from tests.support.repositories import memory_repository, put
 
 
-def test_a_file_is_read_with_chunks_of_other_nodes_that_are_told_ahead_and_never_stored(
+def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(
     node: Repository, other: Repository
 ) -> None:
     node.placement, body = Keeps(), noise(3 << 20)
@@ -26,7 +26,7 @@ def test_a_file_is_read_with_chunks_of_other_nodes_that_are_told_ahead_and_never
     assert (b"".join(node.read(content)), held(node), LOST.all(node)) == (body, set(), {})
 
 
-def test_what_was_read_makes_room_for_what_was_not(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_chunks_are_evicted_before_unread_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(borrowed, "MAX_BORROWED", 30)
     shelf = memory_repository().borrowed
     chunks = [StoredChunk(bytes([n]) * 32, 0, 10, b"x" * 10) for n in range(5)]
@@ -39,7 +39,7 @@ def test_what_was_read_makes_room_for_what_was_not(monkeypatch: pytest.MonkeyPat
     assert shelf.room == 0
 
 
-def test_what_was_missing_and_came_meanwhile_stays_and_what_is_damaged_goes() -> None:
+def test_quarantine_drops_only_damaged_borrowed_chunks() -> None:
     reader = memory_repository()
     reader.placement = Keeps()
     sound = StoredChunk(chunk_id(b"sound"), 0, 5, b"sound")
