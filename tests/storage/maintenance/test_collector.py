@@ -90,7 +90,7 @@ def drop_snapshot(node: Repository, name: str) -> None:
     do(node, delete, join(SNAPSHOTS, f"{name}.json"))
 
 
-def test_what_was_overwritten_goes_and_what_is_there_stays(
+def test_overwritten_content_is_collected_and_live_content_stays(
     node: Repository, clock: FakeClock
 ) -> None:
     overwrite(node)
@@ -135,7 +135,7 @@ def test_a_deleted_file_that_is_only_partly_here_costs_no_other_file_its_chunks(
     assert b"".join(node.read(ours)) == data
 
 
-def test_a_purge_leaves_no_chunk_that_only_looks_marked(
+def test_purge_leaves_no_bloom_filter_false_positive(
     node: Repository, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(marking, "_MIN_BITS", 0)  # as in a store with thousands of chunks
@@ -154,7 +154,7 @@ def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: Fake
     assert collect(node, clock, DAY_MS).chunks == 1
 
 
-def test_chunks_stay_for_a_day_after_somebody_was_told_that_we_have_them(
+def test_chunks_stay_for_a_day_after_being_pinned(
     node: Repository, clock: FakeClock
 ) -> None:
     leave(node)
@@ -163,7 +163,7 @@ def test_chunks_stay_for_a_day_after_somebody_was_told_that_we_have_them(
     assert collect(node, clock, DAY_MS).chunks == 0
 
 
-def test_chunks_stay_for_a_day_after_they_came_again_and_not_after_somebody_only_looked(
+def test_rewriting_a_chunk_extends_its_grace_period_but_a_lookup_does_not(
     node: Repository, clock: FakeClock
 ) -> None:
     leave(node)
@@ -175,7 +175,7 @@ def test_chunks_stay_for_a_day_after_they_came_again_and_not_after_somebody_only
     assert collect(node, clock, 0).chunks == 1
 
 
-def test_a_dry_run_tells_the_same_and_changes_nothing(node: Repository, clock: FakeClock) -> None:
+def test_dry_run_reports_the_same_totals_and_changes_nothing(node: Repository, clock: FakeClock) -> None:
     keep_no_versions(node)
     for number in range(5):
         put(node, f"/d{number % 3}/f{number}", b"%d" % number * 50)
@@ -217,7 +217,7 @@ def test_a_fork_keeps_the_tree_it_began_with(node: Repository, clock: FakeClock)
     assert chunk_id(OLD) not in held(node)
 
 
-def test_what_was_deleted_can_still_be_brought_back_until_somebody_says_that_it_goes(
+def test_deleted_file_is_restorable_until_deleted_files_are_collected(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/a", noise(100_000))
@@ -250,7 +250,7 @@ def test_nothing_is_swept_when_the_tree_cannot_be_read(node: Repository, clock: 
     assert collect(node, clock).chunks == 1
 
 
-def test_nothing_is_swept_while_a_snapshot_is_on_its_way_here(
+def test_nothing_is_swept_while_a_snapshot_tree_is_incomplete(
     node: Repository, clock: FakeClock
 ) -> None:
     put_many(node, [f"/f{number}" for number in range(300)])
@@ -338,7 +338,7 @@ def before_first(
     setattr(node.store, method, interrupted)
 
 
-def test_an_upload_that_was_told_a_chunk_is_held_and_commits_after_it_was_swept_is_refused(
+def test_upload_that_relies_on_an_already_swept_chunk_is_rejected(
     node: Repository, clock: FakeClock
 ) -> None:
     leave(node)
@@ -354,7 +354,7 @@ def test_an_upload_that_was_told_a_chunk_is_held_and_commits_after_it_was_swept_
     assert get(node, "/a") == GARBAGE
 
 
-def test_an_upload_that_is_told_a_chunk_is_held_while_it_is_swept_is_refused(
+def test_upload_that_races_with_the_sweep_of_its_chunk_is_rejected(
     node: Repository, clock: FakeClock
 ) -> None:
     leave(node)
@@ -371,7 +371,7 @@ def test_an_upload_that_is_told_a_chunk_is_held_while_it_is_swept_is_refused(
         do(node, put_file, "/a", begun[0])
 
 
-def test_uploads_after_a_collection_are_taken_at_their_word(
+def test_upload_started_after_the_last_collection_is_not_rechecked(
     node: Repository, clock: FakeClock
 ) -> None:
     collect(node, clock)
@@ -396,7 +396,7 @@ def test_a_peers_entry_whose_chunks_were_swept_before_it_was_applied_is_refused(
     assert get(node, "/a") == GARBAGE
 
 
-def test_what_is_committed_between_marking_and_sweeping_is_not_taken(
+def test_content_committed_between_mark_and_sweep_is_kept(
     node: Repository, clock: FakeClock
 ) -> None:
     leave(node)
@@ -418,7 +418,7 @@ def test_a_damaged_file_can_be_renamed_after_a_collection(
         get(node, "/b")
 
 
-def test_nothing_is_swept_while_somebody_reads_a_state_from_before(
+def test_nothing_is_swept_while_an_old_view_is_open(
     node: Repository, clock: FakeClock
 ) -> None:
     keep_no_versions(node)
@@ -431,7 +431,7 @@ def test_nothing_is_swept_while_somebody_reads_a_state_from_before(
     assert collect(node, clock, 0).chunks == 1
 
 
-def test_a_clock_that_was_set_back_takes_nothing_from_who_is_at_work() -> None:
+def test_clock_set_back_does_not_collect_an_upload_in_progress() -> None:
     clock = SetClock()
     node = memory_repository(wall=clock)
     running = Collector(node, clock)
