@@ -11,7 +11,7 @@ DAY_MS = 86_400_000
 
 
 @pytest.mark.parametrize(("days_behind", "expected"), [(0, False), (30, True), (400, False)])
-def test_a_clock_from_before_this_program_was_there_makes_nothing_new(
+def test_versions_count_as_future_only_if_the_clock_is_plausible(
     days_behind: int, *, expected: bool
 ) -> None:
     clock = FakeClock(EARLIEST_MS + 100 * DAY_MS)
