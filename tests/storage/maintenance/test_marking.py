@@ -10,14 +10,14 @@ NAMES = [chunk_id(b"%d" % number) for number in range(10_000)]
 
 @pytest.mark.parametrize("expected", [0, 1, 100])
 @pytest.mark.parametrize("salt", [0, 2**64 - 1])
-def test_what_was_marked_is_marked_however_much_was_expected(salt: int, expected: int) -> None:
+def test_bloom_filter_has_no_false_negatives_at_any_size(salt: int, expected: int) -> None:
     marks, names = BloomFilter(expected, salt), [bytes(32), b"\xff" * 32, *NAMES[:50]]
     for name in names:
         marks.add(name)
     assert all(name in marks for name in names)
 
 
-def test_of_what_was_not_marked_few_look_so_and_others_with_another_salt() -> None:
+def test_false_positives_are_rare_and_depend_on_the_salt() -> None:
     wrong = []
     for salt in (1, 2):
         marks = BloomFilter(5000, salt)
