@@ -122,7 +122,7 @@ def test_a_deleted_version_beside_a_new_file_is_removed(here, clock, latest: byt
         assert survey(node, parse("/docs"), old_versions=True).conflicts == []
 
 
-def test_conflicts_stay_and_are_named(here, clock) -> None:
+def test_conflicts_are_kept_and_reported(here, clock) -> None:
     there = memory_repository(2, clock)
     put(there, "/docs/a", CURRENT)
     exchange(there, here)
