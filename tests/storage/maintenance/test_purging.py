@@ -119,7 +119,7 @@ def traces_on_disk(folder: Path, *secrets: bytes) -> list[str]:
     ]
 
 
-def test_no_file_of_the_node_has_a_trace_and_nothing_can_be_brought_back(
+def test_purge_leaves_no_trace_on_disk_and_nothing_to_restore(
     here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     before = snapshot(here, "monday")
@@ -139,7 +139,7 @@ def test_no_file_of_the_node_has_a_trace_and_nothing_can_be_brought_back(
         survey(here, PATH)
 
 
-def test_a_deleted_folder_goes_with_all_that_was_in_it(
+def test_purging_a_folder_removes_its_live_and_deleted_files(
     here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     put(here, "/docs2", b"not in it")
@@ -151,7 +151,7 @@ def test_a_deleted_folder_goes_with_all_that_was_in_it(
     assert files(here) == {"/docs2": b"not in it"}
 
 
-def test_what_is_written_later_has_its_own_past(here: Repository, clock: FakeClock) -> None:
+def test_file_written_after_a_purge_gets_a_new_history(here: Repository, clock: FakeClock) -> None:
     purge(here)
     put(here, PATH, b"first")
     clock.now += 5000
@@ -163,7 +163,7 @@ def test_what_is_written_later_has_its_own_past(here: Repository, clock: FakeClo
     assert in_snapshot(here)[PATH] == b"second"
 
 
-def test_forks_lose_it_too(here: Repository, clock: FakeClock, tmp_path: Path) -> None:
+def test_purge_also_removes_the_file_from_forks(here: Repository, clock: FakeClock, tmp_path: Path) -> None:
     fork = alone(here, snapshots.make_fork, "try", "")
     put(ForkRevision(here, fork), PATH, noise(5000, 3), store=here)
     put(ForkRevision(here, fork), "/docs/mine", b"stays", store=here)
@@ -176,7 +176,7 @@ def test_forks_lose_it_too(here: Repository, clock: FakeClock, tmp_path: Path) -
     assert get(in_fork, "/docs/1") == b"x"
 
 
-def test_equal_files_elsewhere_stay_and_are_named(here: Repository, clock: FakeClock) -> None:
+def test_identical_files_elsewhere_are_kept_and_reported(here: Repository, clock: FakeClock) -> None:
     put(here, "/copy", SECRET)
     snapshot(here, "monday")
     found = survey(here, PATH)
@@ -187,7 +187,7 @@ def test_equal_files_elsewhere_stay_and_are_named(here: Repository, clock: FakeC
     assert get(here, "/copy") == SECRET
 
 
-def test_the_name_that_it_had_before_is_named_since_it_can_be_brought_back_there(
+def test_survey_reports_former_paths_where_the_content_is_restorable(
     node: Repository, clock: FakeClock
 ) -> None:
     put_many(node, ["/notes", "/diary"], SECRET)
@@ -209,7 +209,7 @@ def test_an_edit_that_has_not_arrived_is_not_among_what_is_purged(
     assert first.n <= survey(other, "/f").seen[first.incarnation] < edit.n
 
 
-def test_a_version_that_the_purge_had_not_seen_stays_also_if_two_have_kept_it(
+def test_unseen_version_survives_even_if_two_nodes_retained_it(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     unseen = put(there, "/docs/new", b"one")
@@ -226,7 +226,7 @@ def test_a_version_that_the_purge_had_not_seen_stays_also_if_two_have_kept_it(
 
 
 @pytest.mark.parametrize("is_gone", [False, True])
-def test_every_node_does_its_part_and_writes_the_snapshots_anew_if_the_first_is_gone(
+def test_every_node_purges_and_rewrites_snapshots_if_the_initiator_is_gone(
     here: Repository, there: Repository, clock: FakeClock, *, is_gone: bool
 ) -> None:
     snapshot(here, "monday")
@@ -248,7 +248,7 @@ def test_every_node_does_its_part_and_writes_the_snapshots_anew_if_the_first_is_
     assert PATH not in in_snapshot(here)
 
 
-def test_who_edits_it_elsewhere_meanwhile_keeps_the_edit_but_not_what_it_replaced(
+def test_concurrent_edit_survives_a_purge_but_its_predecessor_does_not(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     Members(here).write([1, 2])
@@ -266,7 +266,7 @@ def test_who_edits_it_elsewhere_meanwhile_keeps_the_edit_but_not_what_it_replace
 
 
 @pytest.mark.parametrize("is_edited", [False, True])
-def test_who_deletes_it_elsewhere_meanwhile_can_bring_back_only_an_edit(
+def test_after_a_concurrent_deletion_only_an_unseen_edit_is_restorable(
     here: Repository, there: Repository, clock: FakeClock, *, is_edited: bool
 ) -> None:
     Members(here).write([1, 2])
@@ -308,7 +308,7 @@ def test_a_conflict_is_purged_with_all_its_sides(
         assert [one.is_purge for one in entry_at(each, "/a").versions] == [True]
 
 
-def test_it_goes_on_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) -> None:
+def test_purge_resumes_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) -> None:
     with closing(open_repository(tmp_path, 1, clock)) as node:
         fill(node, clock)
         snapshot(node, "monday")
@@ -326,7 +326,7 @@ def test_it_goes_on_after_a_crash_at_any_step(tmp_path: Path, clock: FakeClock) 
         assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
 
-def test_a_node_that_stops_before_its_packs_are_rewritten_has_not_done_its_part(
+def test_purge_is_incomplete_if_the_node_stops_before_compaction(
     here: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     purge(here)
@@ -341,7 +341,7 @@ def test_a_node_that_stops_before_its_packs_are_rewritten_has_not_done_its_part(
     assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
 
-def test_a_node_without_room_to_rewrite_its_packs_has_not_done_its_part(
+def test_purge_is_incomplete_without_free_space_for_compaction(
     here: Repository, clock: FakeClock
 ) -> None:
     purge(here)
@@ -351,7 +351,7 @@ def test_a_node_without_room_to_rewrite_its_packs_has_not_done_its_part(
     assert left(here) == [{here.head.node: "no room"}]
 
 
-def test_what_a_rewritten_snapshot_shares_with_the_present_stays(
+def test_tree_nodes_that_a_rewritten_snapshot_shares_are_retained(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     snapshot(here, "monday")
@@ -389,7 +389,7 @@ def test_later_snapshots_of_others_cause_no_further_collection(
     assert left(here) == [{1: "", 2: ""}]
 
 
-def test_a_file_that_the_purge_had_not_seen_stays_and_nobody_waits_for_its_deletion(
+def test_unseen_file_survives_and_does_not_block_the_purge(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     exchange(here, there)
@@ -418,7 +418,7 @@ def test_a_filter_that_hides_the_path_hides_its_purge(there: Repository) -> None
     assert not is_wanted(Filter.parse(excluded=["/notes/**"]), key)
 
 
-def test_where_copies_are_limited_the_bytes_go_a_day_after_this_node_heard_of_it(
+def test_with_limited_copies_content_is_removed_after_a_grace_period(
     here: Repository, there: Repository, clock: FakeClock
 ) -> None:
     here.policies.change(parse("/docs"), {"copies": 1}).result(30)
@@ -445,7 +445,7 @@ def running(folder: Path, clock: FakeClock, backup: Path | None = None) -> Itera
 
 
 @pytest.mark.parametrize("has_heard", [False, True])
-def test_an_older_copy_of_a_node_does_not_believe_that_it_has_done_its_part(
+def test_node_restored_from_a_backup_repeats_the_purge(
     there: Repository, clock: FakeClock, tmp_path: Path, *, has_heard: bool
 ) -> None:
     with running(tmp_path / "a", clock) as node:
@@ -470,7 +470,7 @@ def test_an_older_copy_of_a_node_does_not_believe_that_it_has_done_its_part(
         assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
 
-def test_an_older_copy_of_a_node_counts_the_day_and_a_half_from_when_it_hears_of_it(
+def test_restored_node_starts_the_grace_period_when_it_receives_the_purge(
     there: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     with running(tmp_path / "a", clock) as node:
@@ -492,7 +492,7 @@ def test_an_older_copy_of_a_node_counts_the_day_and_a_half_from_when_it_hears_of
 
 @pytest.mark.parametrize("is_forgotten", [False, True])
 @pytest.mark.parametrize("system", [False, True])
-def test_an_export_from_before_brings_back_all_but_what_was_purged(
+def test_importing_an_older_export_skips_purged_files(
     here: Repository, clock: FakeClock, tmp_path: Path, *, system: bool, is_forgotten: bool
 ) -> None:
     export(here, tmp_path / "old.export", now_ms=clock.now)
@@ -512,7 +512,7 @@ def test_an_export_from_before_brings_back_all_but_what_was_purged(
     assert left(here) == [{1: ""}]
 
 
-def test_an_export_from_after_is_imported_whole_and_begins_no_purge_anew(
+def test_importing_a_newer_export_does_not_restart_the_purge(
     here: Repository, there: Repository, clock: FakeClock, tmp_path: Path
 ) -> None:
     purge(here)
