@@ -27,13 +27,13 @@ def released(node: Repository, path: str = AWAY, permit: bytes = b"") -> Release
     return ReleasedFiles(marks, node.placement.digest, permit=permit)
 
 
-def test_what_nobody_has_confirmed_stays(node: Repository, clock: FakeClock) -> None:
+def test_unconfirmed_content_is_kept(node: Repository, clock: FakeClock) -> None:
     clock.now += 10**12
     assert Collector(node, clock).run().chunks == 0
     assert get(node, AWAY) == b"film" * 5000
 
 
-def test_what_was_confirmed_goes_at_once(node: Repository, clock: FakeClock) -> None:
+def test_confirmed_content_is_dropped_immediately(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"stays" * 100)
     found = Collector(node, clock).run(released=released(node))
     assert (found.chunks, found.held_back) == (1, None)
@@ -41,13 +41,13 @@ def test_what_was_confirmed_goes_at_once(node: Repository, clock: FakeClock) -> 
     assert len(held(node)) == 1
 
 
-def test_bytes_that_a_file_here_needs_too_stay(node: Repository, clock: FakeClock) -> None:
+def test_content_shared_with_a_local_file_is_kept(node: Repository, clock: FakeClock) -> None:
     put(node, "/here", b"film" * 5000)
     assert Collector(node, clock).run(released=released(node)).chunks == 0
     assert get(node, "/here") == b"film" * 5000
 
 
-def test_only_that_content_goes_which_was_confirmed_at_that_path(
+def test_release_applies_only_to_the_confirmed_path_and_content(
     node: Repository, clock: FakeClock
 ) -> None:
     put(node, "/away/copy", b"film" * 5000)
@@ -59,7 +59,7 @@ def test_only_that_content_goes_which_was_confirmed_at_that_path(
 
 
 @pytest.mark.parametrize("how", ["another one began", "the placement changes"])
-def test_nothing_goes_once_a_release_has_ended(
+def test_invalidated_release_drops_nothing(
     node: Repository, clock: FakeClock, how: str
 ) -> None:
     said = released(node, permit=b"this one")
