@@ -38,7 +38,7 @@ class Disk(SmallRoom):
     ids=["plenty of room", "a quarter of the disk", "a full disk"],
 )
 @pytest.mark.parametrize("has_snapshot", [False, True])
-def test_the_oldest_bytes_go_and_the_list_stays(
+def test_oldest_versions_are_evicted_but_stay_listed(
     node: Repository, clock: FakeClock, disk: Disk, stays: list[bytes], *, has_snapshot: bool
 ) -> None:
     for body in TEXTS:
