@@ -72,7 +72,7 @@ def damage(folder: Path, name: bytes) -> None:
     flip(folder / "packs" / f"{number:08d}.pack", at)
 
 
-def test_a_sound_store_is_sound_to_the_last_byte(folder: Path) -> None:
+def test_intact_store_has_no_findings(folder: Path) -> None:
     found = looked(folder)
     assert (found.findings, found.count) == ([], 0)
     assert min(found.files + 1, found.chunks, found.entries) > 66
@@ -103,7 +103,7 @@ def test_a_damaged_manifest_names_its_file_beside_other_damage(folder: Path) -> 
     assert paths(looked(folder)) == ["/big", "/d1/f1", "/d3/f7"]
 
 
-def test_verifying_changes_nothing_and_repairing_makes_room_for_the_right_bytes(
+def test_verify_changes_nothing_and_repair_quarantines_the_damaged_chunk(
     folder: Path,
 ) -> None:
     damage(folder, chunk_id(SEVEN))
@@ -147,7 +147,7 @@ def test_a_running_node_counts_a_damaged_tree_node(folder: Path, body: object) -
         assert scrub(node).damaged_nodes == 1
 
 
-def test_garbage_that_is_damaged_is_told_apart(folder: Path) -> None:
+def test_damaged_garbage_is_reported_without_a_path(folder: Path) -> None:
     with closing(open_repository(folder)) as node:
         node.store_small(b"nobody needs me")
     damage(folder, chunk_id(b"nobody needs me"))
@@ -159,7 +159,7 @@ def test_garbage_that_is_damaged_is_told_apart(folder: Path) -> None:
 @pytest.mark.parametrize(
     "how", ["DELETE FROM nodes", "UPDATE nodes SET body = CAST(body || x'00' AS BLOB)"]
 )
-def test_a_lost_tree_node_names_what_is_lost_with_it(folder: Path, how: str) -> None:
+def test_lost_tree_node_reports_the_affected_range(folder: Path, how: str) -> None:
     with closing(open_repository(folder)) as node:
         root = decode_node(node.store.node(node.head.root))
     assert root.level == 1
@@ -169,26 +169,26 @@ def test_a_lost_tree_node_names_what_is_lost_with_it(folder: Path, how: str) -> 
     assert "from the first entry to" in first.text
 
 
-def test_a_feed_with_a_gap_or_without_its_end_is_told(folder: Path) -> None:
+def test_feed_with_a_gap_or_a_missing_end_is_reported(folder: Path) -> None:
     sql(folder, "DELETE FROM feed WHERE seq = 30")
     assert [f.text for f in looked(folder).findings] == ["rows 30 to 30 are missing"]
     sql(folder, "DELETE FROM feed WHERE seq >= 30")
     assert [f.kind for f in looked(folder).findings] == ["feed"]
 
 
-def test_a_conflict_that_is_not_listed_is_told(folder: Path) -> None:
+def test_wrong_conflict_index_is_reported(folder: Path) -> None:
     sql(folder, "DELETE FROM conflicts")
     sql(folder, "INSERT INTO conflicts VALUES (?)", b"nowhere")
     assert paths(looked(folder), "conflict") == ["/both", "/nowhere"]
 
 
-def test_a_snapshot_whose_tree_is_not_here_is_told(node: Repository) -> None:
+def test_snapshot_with_a_missing_tree_is_reported(node: Repository) -> None:
     put(node, "/a", b"1")
     node.store.sweep([take_snapshot(node, "monday")], (), 0)
     assert set() < {finding.kind for finding in verify(node).findings} <= {"snapshot", "node"}
 
 
-def test_a_pack_that_is_gone_is_found_out_file_by_file(folder: Path) -> None:
+def test_missing_pack_is_reported_per_file(folder: Path) -> None:
     [pack] = (folder / "packs").glob("*.pack")
     away = pack.rename(pack.with_suffix(".away"))
     assert {"/big", "/twin1"} <= set(paths(looked(folder)))
@@ -196,7 +196,7 @@ def test_a_pack_that_is_gone_is_found_out_file_by_file(folder: Path) -> None:
     assert looked(folder).count == 0
 
 
-def test_what_was_collected_leaves_a_sound_store(node: Repository, clock: FakeClock) -> None:
+def test_store_verifies_cleanly_after_garbage_collection(node: Repository, clock: FakeClock) -> None:
     keep_no_versions(node)
     for number in range(40):
         put(node, f"/f{number % 10}", b"%d" % number * 30)
