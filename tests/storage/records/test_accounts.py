@@ -80,7 +80,7 @@ def user(a: Peer, b: Peer) -> UserRecord:
     return made
 
 
-def test_a_reset_revokes_every_root_key_on_every_node_whatever_became_of_it_there(
+def test_reset_revokes_all_root_keys_despite_concurrent_edits(
     a: Peer, b: Peer
 ) -> None:
     old = [a.new_key(), b.new_key()]
@@ -101,7 +101,7 @@ def test_two_resets_at_once_leave_two_keys(a: Peer, b: Peer) -> None:
     assert a.usable(old, *new) == b.usable(old, *new) == [False, True, True]
 
 
-def test_inactive_wins_whatever_the_other_node_did(a: Peer, b: Peer, user: UserRecord) -> None:
+def test_deactivation_wins_over_concurrent_edits(a: Peer, b: Peer, user: UserRecord) -> None:
     a.edit(user, is_active=False)
     for name in "xyz":
         b.edit(user, username=name)
@@ -132,7 +132,7 @@ def test_a_deletion_wins_over_a_change_and_over_a_key_that_were_made_meanwhile(
             one.edit(user, username="again")
 
 
-def test_a_key_is_bound_by_what_its_maker_may_when_it_is_written(a: Peer) -> None:
+def test_new_key_is_bounded_by_the_rights_of_its_creator_at_commit(a: Peer) -> None:
     _, maker = new_root_key(2 * 10**12)
     a.save(maker).result(30)
     # Meanwhile, between the request and the commit, the maker is limited.
@@ -163,7 +163,7 @@ def test_two_users_of_one_name_are_both_kept(a: Peer, b: Peer) -> None:
     assert a.users.all() == b.users.all()
 
 
-def test_a_chain_goes_on_on_any_node(a: Peer, b: Peer) -> None:
+def test_refresh_token_chain_continues_on_any_node(a: Peer, b: Peer) -> None:
     token = a.log_in()
     for one in (a, b, a):
         sync(a, b)
@@ -171,7 +171,7 @@ def test_a_chain_goes_on_on_any_node(a: Peer, b: Peer) -> None:
         assert token
 
 
-def test_a_token_renewed_on_two_nodes_at_once_goes_on_on_both(a: Peer, b: Peer) -> None:
+def test_token_rotated_concurrently_on_two_nodes_stays_valid_on_both(a: Peer, b: Peer) -> None:
     first = a.log_in()
     sync(a, b)
     second = a.rotate(first)
@@ -181,7 +181,7 @@ def test_a_token_renewed_on_two_nodes_at_once_goes_on_on_both(a: Peer, b: Peer) 
         assert one.rotate(token)
 
 
-def test_a_token_used_where_it_was_not_heard_that_the_next_one_was_ends_the_chain(
+def test_token_reuse_on_a_lagging_node_ends_the_chain_after_sync(
     a: Peer, b: Peer
 ) -> None:
     first = a.log_in()
@@ -211,7 +211,7 @@ def test_a_chain_that_one_node_dropped_ends_whatever_the_other_did(a: Peer, b: P
     assert a.rotate(following) is b.rotate(following) is None
 
 
-def test_keys_that_begin_alike_keep_their_own_chains(a: Peer) -> None:
+def test_key_ids_with_the_same_prefix_have_separate_chains(a: Peer) -> None:
     ids = [UUID(int=(7 << 64) + n) for n in (1, 2)]
     tokens = [a.log_in(key_id) for key_id in ids]
     a.revoke(ids[:1]).result(30)
@@ -219,7 +219,7 @@ def test_keys_that_begin_alike_keep_their_own_chains(a: Peer) -> None:
 
 
 @pytest.mark.parametrize("shape", [USER_SCHEMA, SESSION_SCHEMA])
-def test_what_is_no_record_is_as_if_it_were_not_there(
+def test_malformed_records_are_ignored(
     node: Repository, shape: json_records.RecordSchema
 ) -> None:
     for number, data in enumerate(
@@ -237,7 +237,7 @@ def test_a_folder_among_the_records_is_left_out(a: Peer, user: UserRecord) -> No
         a.users.add(ada()).result(30)
 
 
-def test_a_key_between_two_that_stay_is_not_swept_so_the_first_still_takes_the_last_along(
+def test_intermediate_key_is_not_swept_so_revocation_still_cascades(
     a: Peer, clock: FakeClock
 ) -> None:
     chain = [None]
