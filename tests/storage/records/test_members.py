@@ -30,7 +30,7 @@ def test_members_are_known_though_their_records_are_damaged(node: Repository) ->
         (b"{", False),
     ],
 )
-def test_a_record_in_other_words_is_read(
+def test_member_record_in_another_format_is_read(
     node: Repository, data: bytes, *, is_removed: bool
 ) -> None:
     put_record(node, join(MEMBERS, "5.json"), data)
@@ -38,14 +38,14 @@ def test_a_record_in_other_words_is_read(
 
 
 @pytest.mark.parametrize("odd", ["x.json", "5", "05.json", "-5.json", "\u0665.json", "9" * 40])
-def test_what_is_not_called_like_a_record_is_none(node: Repository, odd: str) -> None:
+def test_file_with_an_invalid_record_name_is_ignored(node: Repository, odd: str) -> None:
     put_record(node, join(MEMBERS, odd), b"{}")
     Members(node).write([6])
     assert standing(node) == {6: False}
 
 
 @pytest.mark.parametrize("begin", [b"", b"\x94\x05\x01\x90"])
-def test_an_acknowledgement_that_is_nested_too_deeply_is_none(
+def test_too_deeply_nested_acknowledgement_is_ignored(
     node: Repository, begin: bytes
 ) -> None:
     for path in (join(ACKS, "5"), join(MEMBERS, "5.json")):
@@ -55,7 +55,7 @@ def test_an_acknowledgement_that_is_nested_too_deeply_is_none(
     assert standing(node) == {5: False}
 
 
-def test_members_that_were_left_are_marked_for_all_until_one_of_them_is_met(
+def test_former_members_stay_marked_as_left_until_one_is_met_again(
     node: Repository,
 ) -> None:
     members, own = Members(node), node.head.node
