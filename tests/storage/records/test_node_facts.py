@@ -21,7 +21,7 @@ def write(node: Repository, file: str, data: bytes) -> None:
     put_record(node, join(NODES, file), data)
 
 
-def test_a_node_tells_its_facts_and_writes_them_only_when_they_change(node: Repository) -> None:
+def test_node_facts_are_written_only_when_they_change(node: Repository) -> None:
     book = NodeMetadataStore(node, NAS)
     assert book.all() == {7: NAS}
     assert not book.is_told
@@ -56,13 +56,13 @@ def test_addresses_that_others_reached_a_node_at_outlive_a_restart(node: Reposit
         ("05.json", b'{"name": "x"}'),
     ],
 )
-def test_what_is_no_record_is_not_shown(node: Repository, file: str, data: bytes) -> None:
+def test_invalid_facts_record_is_ignored(node: Repository, file: str, data: bytes) -> None:
     write(node, "6.json", b'{"name": "b", "later": 1}')
     write(node, file, data)
     assert NodeMetadataStore(node).all() == {6: NodeFacts("b")}
 
 
-def test_of_a_record_only_what_this_version_knows_counts(node: Repository) -> None:
+def test_unknown_and_excess_values_in_a_record_are_ignored(node: Repository) -> None:
     many = ", ".join(f'"http://a:{port}"' for port in range(1, 20))
     record = b'{"name": "b", "topology": "ring", "addresses": ["x", %b]}' % many.encode()
     write(node, "6.json", record)
@@ -84,7 +84,7 @@ def test_a_node_with_a_damaged_tree_can_start_and_knows_itself(node: Repository)
         assert NodeMetadataStore(node, NAS).all() == {7: NAS}
 
 
-def test_members_of_one_name_are_told_apart_until_the_first_is_removed(node: Repository) -> None:
+def test_duplicate_names_get_a_suffix_until_the_first_node_is_removed(node: Repository) -> None:
     members, book = Members(node), NodeMetadataStore(node)
     members.write([912345, 312345, 5])
     for number in (912345, 312345, 5):
