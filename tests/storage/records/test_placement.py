@@ -8,7 +8,7 @@ from tests.support.memory_store import MemoryStore
 from tests.support.repositories import memory_repository
 
 
-def test_what_one_process_notes_as_missing_another_fetches_and_forgets_no_later_note(
+def test_owed_content_is_shared_between_processes_and_no_later_mark_is_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(MemoryStore, "is_shared", True)
