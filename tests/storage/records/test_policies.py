@@ -17,7 +17,7 @@ from tests.support.repositories import exchange, open_repository, put
 A = TreePath("/a")
 
 
-def test_a_change_holds_at_once_and_keeps_what_it_does_not_name(node: Repository) -> None:
+def test_policy_change_applies_immediately_and_keeps_omitted_options(node: Repository) -> None:
     known = Policies(node)
     assert known.at(A) == OPEN
     known.change(A, {"consistency": "quorum"}).result()
@@ -30,7 +30,7 @@ def test_a_change_holds_at_once_and_keeps_what_it_does_not_name(node: Repository
         known.remove(A).result()
 
 
-def test_two_nodes_that_change_a_policy_at_once_agree_on_what_was_said_last(
+def test_concurrent_policy_changes_converge_on_the_latest(
     node: Repository, other: Repository
 ) -> None:
     one, two = Policies(node), Policies(other)
@@ -47,7 +47,7 @@ def test_two_nodes_that_change_a_policy_at_once_agree_on_what_was_said_last(
     assert one.at(A).consistency == "2"
 
 
-def test_a_record_that_cannot_be_read_is_reported_and_what_it_said_holds(node: Repository) -> None:
+def test_unreadable_policy_is_reported_and_its_last_value_still_applies(node: Repository) -> None:
     known = Policies(node)
     known.change(A, {"writers": (7,)}).result()
     assert known.at(A).writers == (7,)
@@ -59,7 +59,7 @@ def test_a_record_that_cannot_be_read_is_reported_and_what_it_said_holds(node: R
     assert known.at(A).writers == (8,)
 
 
-def test_words_of_a_later_version_are_read_as_the_careful_ones(node: Repository) -> None:
+def test_unknown_policy_values_fall_back_to_safe_defaults(node: Repository) -> None:
     record = (
         b'{"path": "/a/**", "conflicts": "by vote", "copies": "most", "to": 3, "writers": [9]}'
     )
@@ -68,7 +68,7 @@ def test_words_of_a_later_version_are_read_as_the_careful_ones(node: Repository)
     assert (at.conflicts, at.writers, at.copies) == ("keep", (9,), None)
 
 
-def test_who_keeps_files_is_recorded_and_can_be_all_again(node: Repository) -> None:
+def test_copies_and_zones_are_stored_and_can_be_reset_to_all(node: Repository) -> None:
     known = Policies(node)
     known.change("/", {"copies": 2, "zones": ("attic",)}).result()
     known.change(A, {"copies": "all", "zones": ()}).result()
@@ -77,7 +77,7 @@ def test_who_keeps_files_is_recorded_and_can_be_all_again(node: Repository) -> N
     assert read.at(A) == OPEN
 
 
-def test_there_is_a_limit(node: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_policies_is_limited(node: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "MAX_POLICIES", 1)
     known = Policies(node)
     known.change(A, {"conflicts": "newest"}).result()
@@ -86,7 +86,7 @@ def test_there_is_a_limit(node: Repository, monkeypatch: pytest.MonkeyPatch) -> 
         known.change("/b", {"conflicts": "newest"}).result()
 
 
-def test_a_policy_that_has_lost_its_bytes_is_in_nobodys_way(node: Repository) -> None:
+def test_damaged_policy_blocks_no_other_writes(node: Repository) -> None:
     node.policies.change(A, {"writers": (7,)}).result()
     assert node.policies.at(A).writers == (7,)
     lose_record(node, POLICIES)
@@ -97,7 +97,7 @@ def test_a_policy_that_has_lost_its_bytes_is_in_nobodys_way(node: Repository) ->
     assert node.policies.at(A).writers == (7,)
 
 
-def test_a_node_whose_policy_has_lost_its_bytes_opens_all_the_same(tmp_path: Path) -> None:
+def test_node_with_a_damaged_policy_still_opens(tmp_path: Path) -> None:
     with closing(open_repository(tmp_path)) as node:
         for said in ({"copies": 2}, {"writers": (7,)}):
             node.policies.change(A, said).result()
