@@ -13,7 +13,7 @@ NODE = 77
 OLD, NEW = int(Serial(NODE, 100, 100)), int(Serial(NODE, 200, 200))
 
 
-def test_a_node_is_refused_as_soon_as_its_certificate_is_revoked_and_back_with_a_new_key(
+def test_revoked_node_is_rejected_until_it_has_a_new_key(
     node: Repository,
 ) -> None:
     revocations = Revocations(node)
