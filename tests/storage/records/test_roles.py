@@ -5,7 +5,7 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import lose_record
 
 
-def test_a_change_keeps_what_it_does_not_name_also_if_the_record_has_lost_its_bytes(
+def test_role_change_keeps_omitted_fields_even_if_the_record_is_damaged(
     node: Repository,
 ) -> None:
     roles = node.placement.roles
@@ -16,7 +16,7 @@ def test_a_change_keeps_what_it_does_not_name_also_if_the_record_has_lost_its_by
     assert (roles.of(8).replica_only, roles.of(8).reject_local_writes) == (True, True)
 
 
-def test_the_settings_of_a_node_hold_before_they_are_written(node: Repository) -> None:
+def test_configured_roles_apply_before_they_are_written(node: Repository) -> None:
     node.placement.roles.give(RoleSettings(replica_only=True))
     assert node.placement.roles.own.replica_only
     assert node.placement.roles.own.given == ("replica_only",)
