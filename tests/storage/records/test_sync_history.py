@@ -62,7 +62,7 @@ def note(ledger: SyncHistory, peer: int = 1, at: int = NOW, **end: Any) -> int:
     return row
 
 
-def test_a_row_tells_of_a_cycle_from_its_begin_to_its_end(ledger: SyncHistory) -> None:
+def test_row_records_a_cycle_from_start_to_end(ledger: SyncHistory) -> None:
     row = ledger.begin(7, "http://b:1", "push", NOW)
     running = CycleRow(row, 7, "http://b:1", "push", NOW, None, 0, 0, 0, "running", None)
     assert ledger.rows() == [running]
@@ -80,7 +80,7 @@ def test_long_errors_are_cut_and_a_clock_that_went_back_makes_no_negative_durati
     assert [(row.duration_ms, row.error) for row in ledger.rows()] == [(0, "x" * 500)]
 
 
-def test_rows_outlive_the_process_and_running_ones_have_failed(
+def test_rows_survive_a_crash_and_running_rows_are_marked_failed(
     ledger: SyncHistory, path: Path
 ) -> None:
     done, stray = note(ledger), ledger.begin(2, "http://c:1", "pull", NOW)
@@ -103,7 +103,7 @@ def test_filters_and_pages_give_exactly_what_fits_newest_first() -> None:
             assert seen == [row for row in reversed(rows) if wanted <= {*rows[row]}], asked
 
 
-def test_what_is_older_than_thirty_days_goes_at_the_start_and_once_a_day(path: Path) -> None:
+def test_rows_older_than_thirty_days_expire_at_startup_and_daily(path: Path) -> None:
     with opened(path) as first:
         note(first, at=NOW - 1)
         kept = note(first, at=NOW + DAY)
@@ -119,7 +119,7 @@ def test_what_is_older_than_thirty_days_goes_at_the_start_and_once_a_day(path: P
 
 
 @patch.object(ledger_module, "_BATCH", 10)
-def test_what_is_old_goes_in_batches_and_all_of_it(path: Path) -> None:
+def test_expired_rows_are_deleted_in_batches(path: Path) -> None:
     with opened(path) as first:
         for _ in range(35):
             note(first)
@@ -131,7 +131,7 @@ def test_what_is_old_goes_in_batches_and_all_of_it(path: Path) -> None:
 
 
 @patch.multiple(ledger_module, MAX_ROWS=20, _EVERY=10)
-def test_however_busy_it_is_the_rows_are_bounded() -> None:
+def test_number_of_rows_is_bounded() -> None:
     with opened(None) as ledger:
         made, rows = [note(ledger) for _ in range(101)], numbers(ledger)
     assert rows == made[::-1][: len(rows)]
@@ -197,7 +197,7 @@ def test_damage_that_shows_while_running_loses_rows_and_nothing_else(path: Path)
         assert is_set_aside(path)
 
 
-def test_without_a_place_for_the_file_rows_are_kept_in_memory_until_the_close(
+def test_rows_are_kept_in_memory_if_the_file_cannot_be_created(
     tmp_path: Path,
 ) -> None:
     with opened(tmp_path / "not there" / "ledger.sqlite3") as ledger:
@@ -205,7 +205,7 @@ def test_without_a_place_for_the_file_rows_are_kept_in_memory_until_the_close(
     assert (note(ledger), ledger.rows()) == (0, [])
 
 
-def test_a_disk_that_refuses_costs_rows_and_no_error(ledger: SyncHistory, path: Path) -> None:
+def test_locked_database_loses_rows_without_raising(ledger: SyncHistory, path: Path) -> None:
     first = note(ledger)
     with locked(path):
         assert note(ledger) == 0
@@ -213,7 +213,7 @@ def test_a_disk_that_refuses_costs_rows_and_no_error(ledger: SyncHistory, path: 
     assert not is_set_aside(path)
 
 
-def test_a_file_that_somebody_locks_at_the_start_is_left_alone(path: Path) -> None:
+def test_file_locked_at_startup_is_not_set_aside(path: Path) -> None:
     with opened(path) as first:
         row = note(first)
     with locked(path), opened(path) as meanwhile:
