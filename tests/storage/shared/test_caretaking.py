@@ -8,7 +8,7 @@ from aeorsync.server.leader_election import LeaderElection
 from tests.support.loops import until
 
 
-async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
+async def test_process_restarts_if_taking_over_leadership_fails() -> None:
     store = Mock(has_lost=False, beat=Mock(side_effect=["http://another", None]))
     work, restart = AsyncMock(side_effect=UnavailableError("the database went away")), Mock()
     caretaking = LeaderElection(Mock(), store, "http://this", work, restart)
@@ -18,7 +18,7 @@ async def test_a_process_that_fails_while_it_takes_over_begins_anew() -> None:
     assert (work.await_count, restart.call_count) == (1, 1)
 
 
-async def test_the_lease_is_kept_while_the_work_takes_long_to_begin() -> None:
+async def test_lease_is_renewed_while_the_leader_is_slow_to_start() -> None:
     store, restart = Mock(has_lost=False, beat=Mock(return_value=None)), Mock()
 
     async def work() -> None:
