@@ -85,7 +85,9 @@ def test_empty_folder_remains_and_a_non_empty_one_needs_recursive_delete(
     assert (files(node), names(node, "/")) == ({}, [])
 
 
-def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(node: Repository) -> None:
+def test_deleted_file_leaves_a_tombstone_and_can_be_restored_or_recreated(
+    node: Repository,
+) -> None:
     put(node, "/a", b"x")
     do(node, delete, "/a")
     assert get(node, "/a") is None
@@ -216,9 +218,7 @@ def test_stamps_are_monotonic_but_recover_from_a_far_future_clock(
     assert abs(put(node, "/after", b"x").updated - good) < 60_000
 
 
-def test_restored_backup_never_reuses_a_dot(
-    tmp_path: Path, other: Repository
-) -> None:
+def test_restored_backup_never_reuses_a_dot(tmp_path: Path, other: Repository) -> None:
     with closing(open_repository(tmp_path / "a")) as first:
         put(first, "/f", b"one")
     shutil.copytree(tmp_path / "a", tmp_path / "backup")
@@ -234,9 +234,7 @@ def test_restored_backup_never_reuses_a_dot(
 
 
 @pytest.mark.parametrize("operation", [rename, copy_as])
-def test_replacing_rename_or_copy_is_a_single_commit(
-    node: Repository, operation: object
-) -> None:
+def test_replacing_rename_or_copy_is_a_single_commit(node: Repository, operation: object) -> None:
     for path in ("/d/a", "/d/e/b", "/x/y/c", "/f"):
         put(node, path, path.encode())
     made: list[object] = []

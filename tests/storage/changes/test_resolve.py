@@ -156,7 +156,9 @@ def test_edit_is_saved_as_a_copy_only_if_the_deletion_is_picked(
     assert (files(node), conflicts(node)) == ({path: b"edited"}, [])
 
 
-def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(node: Repository, other: Repository) -> None:
+def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(
+    node: Repository, other: Repository
+) -> None:
     put(node, "/f/old", b"old")
     exchange(node, other)
     put(other, "/f/in", b"in")
@@ -227,15 +229,15 @@ def settle_and_undo(nodes: list[Repository], way: str) -> None:
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_undo_on_another_node_restores_the_conflict(
-    nodes: list[Repository], way: str
-) -> None:
+def test_undo_on_another_node_restores_the_conflict(nodes: list[Repository], way: str) -> None:
     assert [one.base for one in shown(nodes[0])] == [content_hash(b"draft")] * 2
     settle_and_undo(nodes, way)
     settle_and_undo(nodes[::-1], "loser")
 
 
-def test_modify_delete_conflict_can_be_resolved_and_undone_repeatedly(nodes: list[Repository]) -> None:
+def test_modify_delete_conflict_can_be_resolved_and_undone_repeatedly(
+    nodes: list[Repository],
+) -> None:
     WAYS["combine"](nodes[0])
     exchange(*nodes)
     WAYS["delete"](nodes[0])

@@ -60,9 +60,7 @@ def test_discarded_version_is_retained_on_every_node(node, other, settle, shown,
     assert node.head.root == other.head.root
 
 
-def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(
-    node, other
-) -> None:
+def test_edit_is_retained_when_deleted_on_a_node_that_had_not_received_it(node, other) -> None:
     """The tombstone can record only the content that its node had."""
     put(node, "/f", b"old")
     exchange(node, other)
@@ -104,9 +102,7 @@ def test_conflict_at_a_very_long_path_resolves_without_retaining_the_loser(node)
 @pytest.mark.parametrize(
     ("included", "passes"), [("/d/plan", True), ("/d/**", True), ("/e/**", False)]
 )
-def test_filter_that_passes_a_path_also_passes_its_history(
-    node, included, passes
-) -> None:
+def test_filter_that_passes_a_path_also_passes_its_history(node, included, passes) -> None:
     key, version = to_key("/d/plan"), put(node, "/d/plan", b"text")
     sides = dict(tombstones_of_sides(key, version, [version]))
     for place in (

@@ -86,9 +86,7 @@ def test_what_is_replaced_by_a_move_or_by_a_new_file_after_a_deletion_is_kept(no
     assert past(node) == {b"under the move": "deleted", b"moved": "deleted"}
 
 
-def test_deleted_version_is_retained_despite_a_concurrent_new_file(
-    node, other, clock
-) -> None:
+def test_deleted_version_is_retained_despite_a_concurrent_new_file(node, other, clock) -> None:
     save(node, clock, b"hers")
     do(node, delete, "/f")
     put(other, "/f", b"his")
@@ -119,9 +117,7 @@ def test_versions_are_retained_despite_clock_skew_between_nodes(node, clock, ahe
     assert past(node) == {b"one": "replaced", b"two": "replaced"}
 
 
-def test_deleted_file_with_a_future_mtime_is_retained_when_replaced(
-    node, clock
-) -> None:
+def test_deleted_file_with_a_future_mtime_is_retained_when_replaced(node, clock) -> None:
     save(node, clock, b"a boat", mtime=(clock.now + DAY_MS) * 1_000_000)
     do(node, delete, "/f")
     put(node, "/f", b"a house")
@@ -145,9 +141,7 @@ def test_every_node_has_the_same_list_also_of_edits_made_while_it_was_away(
     assert [one.version.content.size for one in listed(node)] == [3, 3, 5]
 
 
-def test_receiving_edits_page_by_page_does_not_duplicate_history(
-    node, other, clock
-) -> None:
+def test_receiving_edits_page_by_page_does_not_duplicate_history(node, other, clock) -> None:
     names = [f"/{n}" for n in range(10)]
     put_many(node, names, b"one")
     exchange(node, other)
@@ -162,9 +156,7 @@ def test_receiving_edits_page_by_page_does_not_duplicate_history(
     assert (other.head.n, other.head.graves) == (written, node.head.graves)
 
 
-def test_overwriting_renews_a_history_entry_received_from_a_peer(
-    node, other, clock
-) -> None:
+def test_overwriting_renews_a_history_entry_received_from_a_peer(node, other, clock) -> None:
     first = save(node, clock, b"one")
     exchange(node, other)
     put(node, "/f", b"two")
@@ -218,9 +210,7 @@ def test_a_deleted_file_with_an_old_date_is_not_thinned_out_for_an_older_version
     assert (thin(node), past(node)) == (0, {b"first": "replaced", b"second": "deleted"})
 
 
-def test_thinned_version_is_not_pulled_back_from_a_peer(
-    node, other, clock
-) -> None:
+def test_thinned_version_is_not_pulled_back_from_a_peer(node, other, clock) -> None:
     save(node, clock, b"one", b"two", b"three", stands=2 * SHORTEST_MS)
     exchange(node, other)
     clock.now += 2 * HOUR_MS

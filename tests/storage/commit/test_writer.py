@@ -89,7 +89,9 @@ def test_concurrent_write_stays_or_moves_with_its_folder(
     assert files(node) == moved | {path.replace("/docs", "/moved"): b"newer"}
 
 
-def test_prepared_move_fails_if_the_target_was_created_meanwhile(node: Repository, ready: Callable) -> None:
+def test_prepared_move_fails_if_the_target_was_created_meanwhile(
+    node: Repository, ready: Callable
+) -> None:
     put(node, "/moved", b"mine")
     with pytest.raises(AeorError, match="exists already"):
         do(node, ready)
@@ -144,9 +146,7 @@ def test_retried_commit_keeps_nothing_from_the_first_attempt(
     assert known_dots(node)
 
 
-def test_prepared_operations_use_unique_known_dots(
-    node: Repository, ready: Callable
-) -> None:
+def test_prepared_operations_use_unique_known_dots(node: Repository, ready: Callable) -> None:
     do(node, ready)
     put(node, "/other", b"later")
     assert len(dict(known_dots(node))) > 1

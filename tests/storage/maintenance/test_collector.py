@@ -154,9 +154,7 @@ def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: Fake
     assert collect(node, clock, DAY_MS).chunks == 1
 
 
-def test_chunks_stay_for_a_day_after_being_pinned(
-    node: Repository, clock: FakeClock
-) -> None:
+def test_chunks_stay_for_a_day_after_being_pinned(node: Repository, clock: FakeClock) -> None:
     leave(node)
     clock.now += 10 * DAY_MS
     assert node.pin([chunk_id(GARBAGE)]) == set()
@@ -175,7 +173,9 @@ def test_rewriting_a_chunk_extends_its_grace_period_but_a_lookup_does_not(
     assert collect(node, clock, 0).chunks == 1
 
 
-def test_dry_run_reports_the_same_totals_and_changes_nothing(node: Repository, clock: FakeClock) -> None:
+def test_dry_run_reports_the_same_totals_and_changes_nothing(
+    node: Repository, clock: FakeClock
+) -> None:
     keep_no_versions(node)
     for number in range(5):
         put(node, f"/d{number % 3}/f{number}", b"%d" % number * 50)
@@ -418,9 +418,7 @@ def test_a_damaged_file_can_be_renamed_after_a_collection(
         get(node, "/b")
 
 
-def test_nothing_is_swept_while_an_old_view_is_open(
-    node: Repository, clock: FakeClock
-) -> None:
+def test_nothing_is_swept_while_an_old_view_is_open(node: Repository, clock: FakeClock) -> None:
     keep_no_versions(node)
     put(node, "/a", OLD)
     with patch.object(collector, "_OLD_READERS_S", 1), node.view() as view:

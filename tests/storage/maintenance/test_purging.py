@@ -163,7 +163,9 @@ def test_file_written_after_a_purge_gets_a_new_history(here: Repository, clock: 
     assert in_snapshot(here)[PATH] == b"second"
 
 
-def test_purge_also_removes_the_file_from_forks(here: Repository, clock: FakeClock, tmp_path: Path) -> None:
+def test_purge_also_removes_the_file_from_forks(
+    here: Repository, clock: FakeClock, tmp_path: Path
+) -> None:
     fork = alone(here, snapshots.make_fork, "try", "")
     put(ForkRevision(here, fork), PATH, noise(5000, 3), store=here)
     put(ForkRevision(here, fork), "/docs/mine", b"stays", store=here)
@@ -176,7 +178,9 @@ def test_purge_also_removes_the_file_from_forks(here: Repository, clock: FakeClo
     assert get(in_fork, "/docs/1") == b"x"
 
 
-def test_identical_files_elsewhere_are_kept_and_reported(here: Repository, clock: FakeClock) -> None:
+def test_identical_files_elsewhere_are_kept_and_reported(
+    here: Repository, clock: FakeClock
+) -> None:
     put(here, "/copy", SECRET)
     snapshot(here, "monday")
     found = survey(here, PATH)

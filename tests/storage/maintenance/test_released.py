@@ -59,9 +59,7 @@ def test_release_applies_only_to_the_confirmed_path_and_content(
 
 
 @pytest.mark.parametrize("how", ["another one began", "the placement changes"])
-def test_invalidated_release_drops_nothing(
-    node: Repository, clock: FakeClock, how: str
-) -> None:
+def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, how: str) -> None:
     said = released(node, permit=b"this one")
     PERMIT.write(node, b"this one" if how == "the placement changes" else b"another")
     if how == "the placement changes":

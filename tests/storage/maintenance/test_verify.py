@@ -196,7 +196,9 @@ def test_missing_pack_is_reported_per_file(folder: Path) -> None:
     assert looked(folder).count == 0
 
 
-def test_store_verifies_cleanly_after_garbage_collection(node: Repository, clock: FakeClock) -> None:
+def test_store_verifies_cleanly_after_garbage_collection(
+    node: Repository, clock: FakeClock
+) -> None:
     keep_no_versions(node)
     for number in range(40):
         put(node, f"/f{number % 10}", b"%d" % number * 30)

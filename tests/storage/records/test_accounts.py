@@ -80,9 +80,7 @@ def user(a: Peer, b: Peer) -> UserRecord:
     return made
 
 
-def test_reset_revokes_all_root_keys_despite_concurrent_edits(
-    a: Peer, b: Peer
-) -> None:
+def test_reset_revokes_all_root_keys_despite_concurrent_edits(a: Peer, b: Peer) -> None:
     old = [a.new_key(), b.new_key()]
     sync(a, b)
     new, revoked = a.reset_root(2)
@@ -181,9 +179,7 @@ def test_token_rotated_concurrently_on_two_nodes_stays_valid_on_both(a: Peer, b:
         assert one.rotate(token)
 
 
-def test_token_reuse_on_a_lagging_node_ends_the_chain_after_sync(
-    a: Peer, b: Peer
-) -> None:
+def test_token_reuse_on_a_lagging_node_ends_the_chain_after_sync(a: Peer, b: Peer) -> None:
     first = a.log_in()
     sync(a, b)
     third = a.rotate(second := a.rotate(first))
@@ -219,9 +215,7 @@ def test_key_ids_with_the_same_prefix_have_separate_chains(a: Peer) -> None:
 
 
 @pytest.mark.parametrize("shape", [USER_SCHEMA, SESSION_SCHEMA])
-def test_malformed_records_are_ignored(
-    node: Repository, shape: json_records.RecordSchema
-) -> None:
+def test_malformed_records_are_ignored(node: Repository, shape: json_records.RecordSchema) -> None:
     for number, data in enumerate(
         [b"", b"nonsense", b"[" * 10_000, b" " * (shape.limit + 1), b"{}"]
     ):

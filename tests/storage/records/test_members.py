@@ -45,9 +45,7 @@ def test_file_with_an_invalid_record_name_is_ignored(node: Repository, odd: str)
 
 
 @pytest.mark.parametrize("begin", [b"", b"\x94\x05\x01\x90"])
-def test_too_deeply_nested_acknowledgement_is_ignored(
-    node: Repository, begin: bytes
-) -> None:
+def test_too_deeply_nested_acknowledgement_is_ignored(node: Repository, begin: bytes) -> None:
     for path in (join(ACKS, "5"), join(MEMBERS, "5.json")):
         put_record(node, path, begin + b"\x91" * 5000)
     with node.view() as view:

@@ -42,7 +42,7 @@ def hide(place: Place, store: SharedStore, name: str) -> bool:
     return True
 
 
-def test_chunks_go_from_the_database_to_a_pack_and_out_of_one_that_is_mostly_garbage(
+def test_compaction_packs_small_chunks_and_rewrites_mostly_empty_packs(
     place: Place, store: SharedStore
 ) -> None:
     keep(store, *(few := many(5, 3)))
@@ -63,7 +63,7 @@ def test_chunks_go_from_the_database_to_a_pack_and_out_of_one_that_is_mostly_gar
     assert (len(place.objects()), has_all(store, *few, *FIRST[:3])) == (2, True)
 
 
-def test_a_full_bucket_gets_room_at_once_if_no_backup_of_the_database_is_needed(
+def test_full_bucket_is_freed_immediately_with_zero_backup_days(
     place: Place, store: SharedStore
 ) -> None:
     keep(store, *SECOND)
@@ -78,7 +78,7 @@ def test_a_full_bucket_gets_room_at_once_if_no_backup_of_the_database_is_needed(
     assert (len(place.objects()), has_all(store, *SECOND[:3])) == (1, True)
 
 
-def test_what_could_not_be_read_is_never_removed(place: Place, store: SharedStore) -> None:
+def test_pack_with_unreadable_chunks_is_never_deleted(place: Place, store: SharedStore) -> None:
     hide(place, store, *place.objects())
     place.db.execute("UPDATE packs SET made = now() - interval '8 days', dead = NULL")
     compact(store, backup_days=0)
@@ -88,7 +88,7 @@ def test_what_could_not_be_read_is_never_removed(place: Place, store: SharedStor
     assert has_all(store, *FIRST)
 
 
-def test_what_could_not_be_read_while_another_pack_was_emptied_is_not_removed_either(
+def test_pack_that_becomes_unreadable_during_compaction_is_not_deleted(
     place: Place, store: SharedStore
 ) -> None:
     [name] = place.objects()
@@ -99,7 +99,7 @@ def test_what_could_not_be_read_while_another_pack_was_emptied_is_not_removed_ei
     assert has_all(store, *FIRST)
 
 
-def test_an_index_that_lost_its_rows_is_made_again_from_the_packs_which_then_stay(
+def test_index_is_recovered_from_packs_and_those_packs_are_kept(
     place: Place, store: SharedStore
 ) -> None:
     place.db.execute("DELETE FROM chunks")
@@ -110,16 +110,14 @@ def test_an_index_that_lost_its_rows_is_made_again_from_the_packs_which_then_sta
     assert has_all(store, *FIRST)
 
 
-def test_a_pack_that_is_gone_is_noted_and_its_chunks_may_come_again(
-    place: Place, store: SharedStore
-) -> None:
+def test_chunks_of_a_missing_pack_can_be_uploaded_again(place: Place, store: SharedStore) -> None:
     place.bucket.delete(list(place.objects()))
     assert (store.chunks(ids(FIRST)), store.missing(ids(FIRST))) == ([], set(ids(FIRST)))
     store.put_chunks(FIRST)
     assert has_all(store, *FIRST)
 
 
-def test_wrong_bytes_that_come_once_are_no_damage(place: Place, store: SharedStore) -> None:
+def test_transient_bad_read_is_not_treated_as_damage(place: Place, store: SharedStore) -> None:
     store.quarantine([FIRST[0].id])
     assert has_all(store, FIRST[0])
     place.bucket.put(*place.objects(), b"x" * 2_000_000)
@@ -141,7 +139,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
 
 
 @pytest.mark.parametrize("is_same_process", [False, True])
-def test_who_finds_an_object_lost_leaves_what_was_sent_again_meanwhile(
+def test_recording_a_lost_pack_keeps_chunks_uploaded_again_meanwhile(
     place: Place, store: SharedStore, *, is_same_process: bool
 ) -> None:
     reader = place.start()
@@ -164,7 +162,7 @@ def test_who_finds_an_object_lost_leaves_what_was_sent_again_meanwhile(
 
 @pytest.mark.parametrize("sent", [many(1, 3), SECOND], ids=["to the database", "to a pack"])
 @pytest.mark.parametrize("is_indexed", [False, True])
-def test_who_has_missed_a_chunk_does_not_remove_the_one_that_came_since(
+def test_chunk_stored_after_a_failed_read_is_not_quarantined(
     store: SharedStore, sent: list[StoredChunk], *, is_indexed: bool
 ) -> None:
     assert store.chunks(ids(sent)) == []
@@ -178,7 +176,7 @@ def test_who_has_missed_a_chunk_does_not_remove_the_one_that_came_since(
 @pytest.mark.parametrize(
     "damage", ["UPDATE small SET data = 'x'", "DELETE FROM small", "DELETE FROM chunks"]
 )
-def test_what_is_damaged_in_the_database_makes_way_and_what_takes_its_place_stays(
+def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
     place: Place, damage: str
 ) -> None:
     first, late, [one] = place.start(), place.start(), many(1)
