@@ -242,7 +242,7 @@ class IdSet:
 
 
 class UploadedChunks:
-    """Uploaded chunks by owner. Blocking; safe from any thread."""
+    """Tracks uploaded chunks by owner. Blocking and thread-safe."""
 
     def __init__(self, store: Store, wall: WallClock, limit: int = MAX_IDS) -> None:
         """Start with the local records of a store; they are read when first needed.
@@ -260,8 +260,8 @@ class UploadedChunks:
     def note(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         """Record that an owner has uploaded chunks; durable on return.
 
-        ``owner`` has 16 bytes; the chunks are stored already, and each is listed once. Returns the
-        ids that the owner had uploaded before.
+        ``owner`` is 16 bytes long. The chunks must already be stored, and each must be listed
+        once. Returns the ids that the owner had uploaded before.
         """
         if not ids:
             return set()

@@ -5,8 +5,8 @@
     DATA/node.pem        the certificate of a node with ``--tls auto``, and its key, mode 0600
     DATA/...             the store (`storage.store.embedded`)
 
-When a cluster grants a join, the node first writes ``join.json`` in one atomic step. So a crash at
-any moment leaves either no trace of the join, or everything needed to finish it.
+When a cluster grants a join, the node first writes ``join.json`` atomically. A crash at any point
+therefore leaves either no trace of the join or everything needed to finish it.
 """
 
 import os
@@ -50,7 +50,7 @@ _KNOWN_FILES = {
     "lock",
     "meta.sqlite3",
     "opened",
-    "meta.sqlite3-journal",  # alone after a power cut in the very first start
+    "meta.sqlite3-journal",  # may be the only file after a crash in the first start
     "packs",
     "signing.key",
     "join.json",
@@ -68,8 +68,8 @@ class GrantedJoin(msgspec.Struct, frozen=True):
     # The URL that `--join` specified when the node joined at run time. Later starts with the same
     # URL do not rejoin that cluster.
     settled: str | None = None
-    terms: PeerTerms = PeerTerms()  # settings of the link to the member
-    left: tuple[int, ...] = ()  # members of a cluster that the joined one has left
+    terms: PeerTerms = PeerTerms()  # settings of the peer connection
+    left: tuple[int, ...] = ()  # members of a cluster that the joined cluster has left
 
 
 class Identity(msgspec.Struct, frozen=True):
@@ -118,7 +118,7 @@ class DataFolder:
 
     @property
     def certificate(self) -> Path:
-        """The file with the certificate that the node made for itself."""
+        """The file with the certificate that the node generated for itself."""
         return self.path / "node.pem"
 
     def check(self) -> None:
@@ -343,10 +343,10 @@ def _not_yet(text: str) -> NotYetError:
 def open_repository(
     folder: DataFolder, node_id: int, keep_versions_s: int = KEEP_VERSIONS_S
 ) -> Repository:
-    """Open the repository in an existing folder; make one when there is none.
+    """Open the repository in an existing folder, creating it if there is none.
 
-    ``node_id`` is for a new one. Raises `StartupError` if another process uses it, or it cannot be
-    read.
+    ``node_id`` is used only for a new repository. Raises `StartupError` if another process is
+    using the repository, or if it cannot be read.
     """
     try:
         return _open(folder, node_id, keep_versions_s)

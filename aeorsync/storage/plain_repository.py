@@ -36,11 +36,12 @@ class PlainRepository:
         """
         self._store = store
         self._wall = wall
-        # These two fail if the store is damaged or read-only, so they come before any thread.
-        # Random, made with the database; a copy of the database keeps it.
+        # The next two calls fail if the store is damaged or read-only, so they run before any
+        # thread starts. The id is random and assigned at creation, and copies of the database
+        # share it.
         self.database_id = database_id(store)
         store.begin_run()
-        refuse_moved(store)  # only now: from here on, nobody moves what other processes use
+        refuse_moved(store)  # only now, when a move can no longer start
         self._cache = NodeCache(store)
         # The chunks of the store, plus chunks borrowed from other nodes for reading.
         self.borrowed = BorrowedChunks(store)
@@ -89,7 +90,7 @@ class PlainRepository:
         return upload.finish()
 
     def _space_checker(self, *, is_ours: bool) -> Callable[[int], None]:
-        """Return the function that checks for free disk space; our own records need no check."""
+        """Return the free-space check for an upload. The node's own records are not checked."""
         return (lambda _: None) if is_ours else self._store.room.take
 
     # The feed
@@ -100,7 +101,7 @@ class PlainRepository:
 
     @property
     def epoch(self) -> int:
-        """Random number of this run of the database; part of the cursors it hands out."""
+        """The random id of this run of the database. It is part of the cursors issued."""
         return self._store.epochs[-1][0]
 
     def has_feed_since(self, epoch: int, seq: int) -> bool:

@@ -48,8 +48,8 @@ class Conflict(msgspec.Struct, frozen=True):
     path: TreePath
     entry: Entry
     sight: Visible
-    # Two nodes made a file and a folder of one name. Both are kept until one of them is renamed or
-    # deleted.
+    # Two nodes created a file and a folder with the same name. Both are kept until one is renamed
+    # or deleted.
     is_file_and_folder: bool
 
 
@@ -183,24 +183,28 @@ class Repository(PlainRepository):
     def receive(
         self, chunks: Sequence[StoredChunk], *, are_plain: bool = False, is_ours: bool = False
     ) -> list[bytes | memoryview]:
-        """Return the plain bytes of chunks, after `take_in`; ``are_plain`` compresses them."""
+        """Store chunks as `take_in` does, and return their plain bytes.
+
+        With ``are_plain``, the chunks are compressed.
+        """
         return self.take_in(chunks, compresses=are_plain, is_ours=is_ours).plain
 
     def take_in(
         self, chunks: Sequence[StoredChunk], *, compresses: bool = True, is_ours: bool = False
     ) -> Taken:
-        """Check and store chunks, and count the new ones; see `store_chunks`.
+        """Verify and store chunks, and count the new ones; see `store_chunks`.
 
-        Raises `CorruptError` if one does not match its name; none was stored.
+        Raises `CorruptError`, without storing anything, if a chunk does not match its id.
         """
         plain = [unpack(chunk) for chunk in chunks]
         take = self._space_checker(is_ours=is_ours)
         return Taken(plain, store_chunks(self._store, chunks, take, compresses=compresses))
 
     def compose(self, plans: Sequence[Plan], known: Known) -> list[Content]:
-        """Make files of stored chunks; see `storage.content.assembly`.
+        """Assemble files from stored chunks; see `storage.content.assembly`.
 
-        Raises `BadRequestError` if one cannot be made; ``path`` says which.
+        Raises `BadRequestError` if a file cannot be assembled. The error's ``path`` names the
+        file.
         """
         ended = self._writer.sweep_guard.prove()
         contents = compose(self._store, plans, known)
@@ -209,11 +213,11 @@ class Repository(PlainRepository):
         return contents
 
     def lacking(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
-        """Return the chunks that must be fetched before these files can be read here.
+        """Return the chunks that must be fetched before these files can be read on this node.
 
-        Returns the size of each by its id, and whether these are manifest pieces: then call this
-        again once they are stored. Raises `CorruptError` if a reference list breaks a rule of
-        `core.chunks.manifest`.
+        Returns the size of each chunk by id, and whether the chunks are manifest pieces. If they
+        are, call this method again after storing them. Raises `CorruptError` if a reference list
+        violates a rule of `core.chunks.manifest`.
         """
         return lacking(self._store.missing, self._reader, contents)
 
@@ -222,9 +226,9 @@ class Repository(PlainRepository):
         return lacking(self._store.touch, self._reader, contents)
 
     def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[Applied]":
-        """Join a peer's entries into ours, in one commit.
+        """Merge a peer's entries into the local trees, in one commit.
 
-        The caller has checked the entries and stored their chunks, except where a folder limits
+        The caller has validated the entries and stored their chunks, except where a folder limits
         its copies. The commit makes both durable. ``via`` is the node id of the peer.
         """
         return self._writer.submit(lambda draft: self._join(draft, items, via))
@@ -243,9 +247,9 @@ class Repository(PlainRepository):
         return Applied(len(changed), conflicts, files)
 
     def forget(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
-        """Remove tombstones from the trees; `core.replication.knowledge` says when.
+        """Remove tombstones from the trees. `core.replication.knowledge` defines when.
 
-        Those that changed meanwhile stay. The future carries the number removed.
+        Tombstones that have changed meanwhile are kept. The future returns the number removed.
         """
         return self._writer.submit(
             lambda draft: sum(draft.forget(key, entry) for key, entry in tombstones)

@@ -28,7 +28,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.notes import RAW, TEXT, Note, Notes, NoteStore
 
 JOINED: Final = Notes("joined", RAW)
-"""The `fingerprint` of the key that this node got, by the address where it joined."""
+"""The `fingerprint` of the key that this node received, by the address it joined through."""
 _NOTED: Final = Note("signing key", "fingerprint", RAW)
 """Local record by which older versions notice that the file in the data folder is missing."""
 _NAMES: Final = Note("signing key", "names", TEXT)
@@ -120,7 +120,7 @@ def is_last_key(store: NoteStore, key: SigningKey) -> bool:
 
 
 def former_names(store: NoteStore, key: SigningKey) -> tuple[str, ...]:
-    """Return the names that the cluster had by other signing keys, latest first."""
+    """Return the cluster's names under earlier signing keys, latest first."""
     return tuple(name for name in _names(store) if name != key.fingerprint)
 
 

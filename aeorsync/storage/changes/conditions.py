@@ -23,14 +23,14 @@ Tags: TypeAlias = tuple[Vector | None, ...] | Literal["*"] | None
 class Conditions(msgspec.Struct, frozen=True, gc=False):
     """The conditions of a client, and the versions it has seen."""
 
-    if_match: Tags = None  # refuse with 412 unless the current entry is one of these ("*": any)
-    if_none_match: Tags = None  # refuse with 412 if the current entry is one of these ("*": any)
+    if_match: Tags = None  # 412 unless the current entry matches ("*": any entry)
+    if_none_match: Tags = None  # 412 if the current entry matches ("*": any entry)
     # The versions that the client had seen, or None for all current versions. An unseen version
     # remains as a conflict.
     base: Vector | None = None
     # Write a new version even if the current one has the same state already.
     states_again: bool = False
-    # Refuse with 412 if the path changed after this second (`Entry.changed`).
+    # Respond with 412 if the path changed after this second (`Entry.changed`).
     unchanged_since: int | None = None
 
 
@@ -38,9 +38,9 @@ NO_CONDITIONS = Conditions()
 
 
 def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
-    """Return the entry at a path, if the conditions hold.
+    """Check the preconditions, and return the entry at a path.
 
-    Raises `PreconditionError` if a condition does not hold. The root cannot be changed.
+    Raises `PreconditionError` if a precondition fails. The root cannot be changed.
     """
     if path == ROOT:
         raise BadRequestError("the root is not a file")

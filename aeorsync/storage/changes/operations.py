@@ -1,9 +1,9 @@
-"""The operations on paths: put, make a folder, delete, move, copy, restore.
+"""Implements the operations on paths: put, create a folder, delete, move, copy, restore.
 
-Each function checks the draft, then writes new versions into it; the writer thread undoes the
-edits if it raises. None does I/O of its own. The caller has checked that the client may do the
-operation at the path itself; functions that go through a folder check everything in it
-(`storage.changes.permissions`).
+Each function checks the draft and then writes new versions to it. If the function raises, the
+writer thread undoes the edits. No function performs I/O itself. The caller has already checked
+that the client may perform the operation on the path. Functions that traverse a folder check every
+entry in it (`storage.changes.permissions`).
 """
 
 from collections.abc import Iterator, Mapping
@@ -47,7 +47,7 @@ Deleted: TypeAlias = tuple[TreePath, Version]
 
 
 class FileState(msgspec.Struct, frozen=True, gc=False):
-    """A file as a client sends it; None keeps the current value, or takes a default."""
+    """A file as a client sends it. A field set to None keeps its current or default value."""
 
     content: Content
     content_type: str
@@ -74,7 +74,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
 
 
 class LinkState(msgspec.Struct, frozen=True, gc=False):
-    """A symlink as a client sends it; None takes a default."""
+    """A symlink as a client sends it. A field set to None gets its default value."""
 
     target: str
     content: Content  # hash and size of the target's text
@@ -99,9 +99,9 @@ def put_file(
     *,
     has_folder: bool = False,
 ) -> Version:
-    """Create or replace a file; if it already has this state, change nothing.
+    """Create or replace a file. Nothing changes if the file already has this state.
 
-    ``has_folder`` says that the operation has already checked or made the parent folder.
+    ``has_folder`` means that the operation has already checked or created the parent folder.
     """
     key = to_key(path)
     if key and conditions.if_match is None and draft.is_free(key):
@@ -312,7 +312,7 @@ def move_entries(
     for move, following in zip(moves, (*inside, ROOT), strict=True):
         _move_one(draft, move, seen if move.source == path else None)
         if has_hidden or is_inside(following, move.source):
-            # A path that was both a file and a folder is both at its new place, too.
+            # A path that was both a file and a folder is also both at the destination.
             draft.may_collide(move.target)
     return _kind(visible), moves
 
@@ -407,7 +407,7 @@ def _copy_all(
     access: Access,
     conditions: Conditions = NO_CONDITIONS,
 ) -> list[TreePath]:
-    """Copy an entry and some of those inside it; return the new paths."""
+    """Copy an entry and the listed entries below it, and return the new paths."""
     # Read all sources first, because a copy into an ancestor may overwrite some of them.
     sources = {one: visible.winner for one in (path, *inside) if (visible := draft.live(one))}
     if path not in sources:
@@ -503,11 +503,12 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     if seen is not None and draft.live(target) is not None:
         context = extend_base(draft, target, seen) or ()
     saved = visible_versions(there).winner if there is not None and move.is_save else None
-    # All get the same context, so that versions in conflict stay in conflict.
+    # Using one context for all versions preserves any conflict between them.
     for version in sorted((visible.winner, *visible.losers), key=lambda version: version.rank):
         is_same = version.created == move.source_created
         created = move.target_created if is_same else version.created
-        # Without a base, an emptied version would count as a new file, and leave the conflict.
+        # Without a base, an emptied version would count as a new file and drop out of the
+        # conflict.
         is_emptied = bool(visible.losers) and version.content.hash == NO_BYTES
         state = state_of(version, base=NO_BYTES if is_emptied else b"", created=created)
         draft.write(target, state if saved is None else _with_mode_of(saved, state), context)

@@ -45,7 +45,8 @@ def run(draft: Draft, links: moves.Links, changes: Batch, origins: Sequence[Orig
     created = {one.path: identity.new_identity(draft, one.path) for one in of_files}
     created |= {move.target: move.target_created for move in moved}
     replaced = [one.path for one in of_directories if _may_replace(draft, one.path, access)]
-    # First, so that no peer gets the new files before it knows that their directory is new.
+    # Do this first, so that no peer receives the new files before it learns that their directory
+    # is new.
     for path in replaced:
         _set_identity(draft, path, identity.new_identity(draft, path))
     outcome = private_moves.run(

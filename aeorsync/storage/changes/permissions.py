@@ -42,9 +42,9 @@ def _require(draft: Draft, path: TreePath, access: Access, op: Op) -> None:
 
 
 def is_taken(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
-    """Whether something at a path, or inside it, prevents making an entry of a kind there.
+    """Whether an entry at or below a path prevents creating an entry of this kind there.
 
-    For a new folder, hidden entries inside do not count; for a file or symlink they do.
+    Hidden entries below the path block a new file or symlink, but not a new folder.
     """
     if draft.live(path) is not None:
         return True
@@ -79,7 +79,7 @@ def require_move(draft: Draft, source: TreePath, target: TreePath, access: Acces
 
 
 def require_copy(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
-    """Check that the client may write to the target; an existing folder is only filled."""
+    """Check that the client may write to the target. An existing folder is merged into."""
     kinds = {kind_of(draft.live(source)), kind_of(draft.live(target))}
     if kinds != {Kind.DIRECTORY} or not access.may_enter(target):
         require_put(draft, target, access)

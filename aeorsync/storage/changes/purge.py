@@ -59,7 +59,7 @@ def purge(draft: Draft, path: TreePath, seen: Knowledge) -> dict[int, int]:
     known = dict(seen)
     for key, entry in found:
         add_seen_versions(known, (key, entry))
-        # Also a directory that was deleted before, or the trash would still list its name.
+        # Include previously deleted directories, or the trash would still list their names.
         if not key.startswith(HISTORY_PREFIXES) and not all(
             one.is_purge for one in entry.versions
         ):
@@ -85,7 +85,7 @@ def purge_old_versions(
         old = [one for one in files if one.content.hash not in contents]
         if old and not key.startswith(HISTORY_PREFIXES):
             visible = visible_versions(entry)
-            if visible.is_live:  # writing it again replaces the overruled versions beside it
+            if visible.is_live:  # rewriting it replaces the overruled versions
                 draft.write(from_key(key), state_of(visible.winner), again=visible.winner)
             else:
                 draft.write(from_key(key), _purged_state(draft))
@@ -94,7 +94,7 @@ def purge_old_versions(
 
 
 def live_contents(found: Iterable[Trace]) -> set[bytes]:
-    """Return the content hashes that live paths show, and all that are in an open conflict."""
+    """Return the content hashes of visible live files and of all sides of open conflicts."""
     contents: set[bytes] = set()
     for key, entry in found:
         visible = visible_versions(entry)
@@ -172,12 +172,12 @@ def traces_in(view: View, path: TreePath) -> Iterator[Trace]:
 
 
 def is_content(version: Version) -> bool:
-    """Whether a version holds more than the name of a folder that was deleted."""
+    """Whether a version is anything other than the tombstone of a folder."""
     return not (version.deleted and version.kind == Kind.DIRECTORY)
 
 
 def is_bookkeeping(key: bytes) -> bool:
-    """Whether a trace records a move, arrival or confirmation, and is no file of the user."""
+    """Whether a trace records a move, arrival or confirmation instead of a user's file."""
     return any(kind.is_record(key) for kind in (move_records, arrivals, confirmations))
 
 

@@ -137,7 +137,7 @@ def keep_both(
     state = new_folder(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
     key, version = to_key(path), draft.write(path, state)
     if len(stood) == 1:
-        # A file and the content of a folder: the draft cannot know that they were in conflict.
+        # The draft cannot detect a conflict between a file and the contents of a folder.
         draft.bury(tombstones_of_sides(key, version, stood))
     draft.bury(tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies)
     return version, copies
@@ -207,16 +207,12 @@ def undo(
     The sides of the conflict are rewritten as versions that replace only the resolving version.
     Concurrent changes have these effects:
 
-        concurrent change                         result
-        -----------------                         ------
-        someone replaced the resolving version    the undo is rejected
-        someone edited the path on another node   the edit remains beside the sides, except the
-                                                  side
-        without having seen that version          that it was based on (`core.merge`)
-        two nodes undo concurrently               both write equal sides, which are shown as one
-        one node undoes while another node        the edit replaces the side that it was based on
-                                                  and
-        edits the path                            conflicts with the others
+    - If someone replaced the resolving version, the undo is rejected.
+    - If someone edited the path on another node without having seen the resolving version, the
+      edit remains beside the sides, except the side that it was based on (`core.merge`).
+    - If two nodes undo concurrently, both write equal sides, which are shown as one.
+    - If one node undoes while another node edits the path, the edit replaces the side that it was
+      based on and conflicts with the others.
 
     The sides get new ids. Their times, nodes, bases and other visible fields are unchanged.
 

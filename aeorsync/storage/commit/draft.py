@@ -1,7 +1,8 @@
 """Collects the edits of one group commit on top of a view, and turns them into a `Commit`.
 
-The writer thread calls `begin`, runs an operation on the draft, then calls `keep`, or `undo` if it
-failed. Each operation sees the edits that earlier ones kept. A draft only reads from the store.
+The writer thread calls `begin` and runs an operation on the draft. It then calls `keep` if the
+operation succeeded, or `undo` if it failed. Each operation sees the edits of the earlier
+successful operations. A draft never writes to the store.
 """
 
 from bisect import bisect_left, insort
@@ -34,7 +35,7 @@ from aeorsync.storage.store.base import Change, Commit
 from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, is_within
 
 MAX_OPEN_VERSIONS = 64
-"""Concurrent versions that clients may write to one path; then the conflict must be resolved."""
+"""Maximum concurrent versions that clients may write to a path before resolving them."""
 
 _FEW = 32
 """Up to this many new keys are inserted one by one. With more, the whole list is sorted."""
@@ -68,7 +69,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
     ended: tuple[Dot, ...]  # the last dots of its incarnations
     edits: dict[bytes, Edit]
     conflicts: dict[bytes, bool]  # the conflict marks that it changes
-    # Leaves of its live entries, so that the commit need not cut them.
+    # Precomputed tree leaves of its live entries, so that the commit need not build them.
     live_leaves: dict[bytes, merkle.Leaf]
     dead_leaves: dict[bytes, merkle.Leaf]  # likewise for its tombstones
 
@@ -87,7 +88,10 @@ class Draft:
     """Edits on top of one view. Only the writer thread uses it."""
 
     def __init__(self, view: View, now_ms: int, own_incarnation: int | None) -> None:
-        """Start with no edits; ``own_incarnation`` is what this process has begun, if any."""
+        """Start with no edits.
+
+        ``own_incarnation`` is the incarnation this process began, if any.
+        """
         self.view = view  # the head this is built on, without any edits
         self._live = Finder(view.head.root, view.cache.read)
         self._dead = Finder(view.head.graves, view.cache.read)
@@ -281,7 +285,7 @@ class Draft:
         return key in self._open
 
     def knew(self) -> set[Content]:
-        """Return the contents that live versions had in the entries the current operation read."""
+        """Return the live contents, before this operation, of the entries that it has read."""
         entries = (self._kept.get(key) or self._before(key) for key in self._asked)
         versions = (version for entry in entries if entry for version in entry.versions)
         return {version.content for version in versions if not version.deleted}
@@ -312,8 +316,9 @@ class Draft:
             context = entry.context if entry else ()
         self._notice_copied_database(context)
         if entry is not None and not all(covers(context, v.dot) for v in entry.versions):
-            # A vector says "all dots up to n". In the same incarnation, a vector that covers the
-            # new version would cover an older one that stays in conflict with it.
+            # A version vector covers all dots up to n. In the same incarnation, a vector that
+            # covers the new version would also cover an older version that is still in conflict
+            # with it.
             self._renew_incarnation()
         version = self._mint(state, context, again)
         merged = join(entry, Entry((version,)))
@@ -334,7 +339,7 @@ class Draft:
         return version
 
     def merge(self, key: bytes, theirs: Entry, via: int) -> bool:
-        """Join a peer's entry at a key into ours; return whether that changed anything."""
+        """Merge a peer's entry into the local entry at a key, and return whether it changed."""
         ours, sent = self.entry(key), theirs
         self._notice_copied_database(theirs.context)
         for version in theirs.versions:
@@ -375,8 +380,8 @@ class Draft:
     def forget(self, key: bytes, entry: Entry) -> bool:
         """Remove a tombstone from the trees; return False if the entry has changed meanwhile.
 
-        The feed gets no row for it, since no reader has to act on it. A tombstone that this draft
-        also edits, earlier or later, stays.
+        No feed row is written, because no reader has to act on the removal. The tombstone is kept
+        if this draft also edits it, earlier or later.
         """
         if self.entry(key) != entry or visible_versions(entry).is_live:
             return False
@@ -434,8 +439,8 @@ class Draft:
     def _separate_duplicate_dots(self, ours: Entry, theirs: Entry) -> tuple[Entry, Entry]:
         """Give one of two different versions with the same dot a new dot, so that both are kept.
 
-        Only a copied database makes such dots. The version with the smaller encoding keeps the
-        dot, on every node, so all nodes agree.
+        Only a copied database produces duplicate dots. On every node, the version with the smaller
+        encoding keeps the dot, so all nodes agree.
         """
         own = {version.dot: version for version in ours.versions}
         other = {version.dot: version for version in theirs.versions}
@@ -578,15 +583,15 @@ def _too_long(key: bytes) -> BadRequestError:
 class ConflictMarks:
     """The conflict marks that one commit changes.
 
-    | at a path | it is in conflict when |
+    | entry at a path | in conflict when |
     | --- | --- |
-    | a file or a symlink | it has other versions, or entries inside: two nodes made both |
+    | a file or a symlink | it has other versions, or entries below it (two nodes created both) |
     | a folder | it has other versions |
-    | nothing | never |
-    | a record of the system | it has other versions |
+    | none | never |
+    | a system record | it has other versions |
 
-    A peer may add entries inside a file, and any client may delete them. So each added or deleted
-    path makes the files above it be checked, too.
+    A peer may add entries below a file, and any client may delete them. Whenever a path is added
+    or deleted, any files among its ancestors are therefore checked too.
     """
 
     def __init__(self, draft: Draft) -> None:

@@ -171,7 +171,7 @@ def _is_seen(draft: Draft, version: Version) -> bool:
 
 
 def _is_in_burst(draft: Draft, key: bytes, version: Version) -> bool:
-    """Whether the path has `MAX_PER_MINUTE` kept versions from the minute before this one."""
+    """Whether the path has `MAX_PER_MINUTE` retained versions from the preceding minute."""
     since = make_stamp(max(0, version.updated - _MINUTE_MS))
     start, stop = (REPLACED + key + b"\0%016x" % stamp for stamp in (since, version.stamp))
     kept = merkle.scan(draft.view.head.graves, draft.view.cache.read, start, stop)
@@ -223,7 +223,7 @@ def _past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
 
 
 def find_past(view: View, path: TreePath, version_id: str) -> Version | None:
-    """Return a past version of a path by its id; None if it is not kept."""
+    """Return a past version of a path by its id, or None if it is not retained."""
     found = (one.version for one in past_versions(view, path) if one.version.id == version_id)
     return next(found, None)
 
@@ -270,7 +270,7 @@ class Bases:
         self._replaced: OrderedDict[tuple[bytes, bytes], Version] = OrderedDict()
 
     def keep(self, draft: Draft) -> None:
-        """Keep the bases of the conflicts that the current operation causes."""
+        """Retain the bases of the conflicts that the current operation causes."""
         for key, before, after in draft.edits(_MAX_BASES):
             if before is None or is_system_key(key):
                 continue

@@ -1,15 +1,18 @@
-"""Keeps the tree nodes that snapshots and forks need.
+"""Retains the tree nodes that snapshots and forks need.
 
-A commit removes the tree nodes it replaces, except those born at or before a limit
+A commit removes the tree nodes that it replaces, except those created at or before a limit
 (`Store.keep_until`). This module sets the limit:
 
-    a record (of a snapshot or fork) is about to be written,
-    or has just come from a peer, or names other trees         everything is kept
-    nodes of a recorded tree are missing here                  everything is kept
-    all recorded trees are complete here                       nodes up to the current head
-    there is no record                                         nothing is kept
+    situation                                                 retained nodes
+    ---------                                                 --------------
+    a snapshot or fork record is about to be written, has     all
+    just arrived from a peer, or references different trees
+    nodes of a recorded tree are missing locally              all
+    all recorded trees are complete locally                   those up to the current head
+    there is no record                                        none
 
-So a crash can leave too many nodes, never too few; garbage collection removes the surplus.
+A crash can therefore leave too many nodes, but never too few. Garbage collection removes the
+surplus.
 """
 
 from collections.abc import Callable

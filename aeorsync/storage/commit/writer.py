@@ -57,7 +57,7 @@ class Committed(msgspec.Struct, frozen=True):
     """One durable commit, as passed to listeners."""
 
     head: Head
-    # Its feed rows, ascending; empty only where listeners are merely woken.
+    # The commit's feed rows, ascending. Empty only if listeners are just being woken.
     changes: tuple[Change, ...]
     seconds: float = 0.0  # time from taking its operations out of the queue until it was durable
 
@@ -70,18 +70,20 @@ class _Operation(msgspec.Struct, frozen=True):
 
 
 class KnowledgeBook:
-    """The versions this node knows (`core.replication.knowledge`). Blocking; for any thread.
+    """Tracks the versions known to this node (`core.replication.knowledge`).
 
-        where                                  what
-        -----                                  ----
-        head                                   incarnation and n of the last dot made
+    Blocking and thread-safe.
+
+        location                               content
+        --------                               -------
+        head                                   incarnation and n of the last dot issued
         local record "minted", <incarnation>   last n of an incarnation that has ended
-        local record "knowledge", "seen"       {incarnation: n} learnt from peers, msgpack
+        local record "knowledge", "seen"       {incarnation: n} learned from peers, msgpack
 
-    A record never claims versions that the trees lack. Knowledge learnt from a peer is written
-    after the peer's entries. When an incarnation ends, its versions are in the trees or in the
-    commit about to be written; if that commit fails, the record claims versions that will never
-    exist, which does no harm.
+    A record never claims versions that the trees lack. Knowledge from a peer is written after the
+    peer's entries. When an incarnation ends, its versions are in the trees or in the commit about
+    to be written. If that commit fails, the record claims versions that will never exist, which is
+    harmless.
     """
 
     def __init__(self, store: Store) -> None:
@@ -109,14 +111,14 @@ class KnowledgeBook:
             yield
 
     def known(self) -> dict[int, int]:
-        """Return all knowledge; a view opened afterwards holds every version it names."""
+        """Return all knowledge. A view opened afterward contains every version that it covers."""
         with self._read():
             known = merge_knowledge(self._learnt, self._minted)
         head = self._store.head()
         return merge_knowledge(known, {head.incarnation: head.n} if head.n else {})
 
     def learn(self, theirs: Knowledge) -> None:
-        """Add a peer's knowledge, once we have applied all its entries; durable on return."""
+        """Add a peer's knowledge after all its entries have been applied; durable on return."""
         with self._read():
             if not is_within(theirs, self._learnt):
                 learnt = merge_knowledge(self._learnt, theirs)
@@ -189,11 +191,12 @@ class Writer:
     ) -> "Future[T]":
         """Run an operation on the draft of the next commit.
 
-        The future carries what the operation returned, once that is durable, or what it raised.
+        The future returns the operation's result once the commit is durable, or raises the
+        operation's exception.
 
-        The operation may store chunks, and must otherwise change only the draft, since it runs
-        again if the head has moved. With ``alone`` it gets a commit of its own, so that
-        ``draft.view`` is the state it changes.
+        The operation may store chunks. Otherwise it must change only the draft, because it runs
+        again if the head has moved. With ``alone``, it gets a separate commit, so that
+        ``draft.view`` is exactly the state that it changes.
         """
         future: Future[T] = self._worker.promise()
         with self._close_lock:

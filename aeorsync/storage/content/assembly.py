@@ -1,4 +1,4 @@
-"""Makes files of chunks that a client has uploaded, and checks everything that the client claims.
+"""Assembles files from uploaded chunks, and verifies everything that the client claims.
 
 A client uploads chunks, then lists the chunks of each file in order. This module returns the
 file's `Content`: its hash, its size and its references to chunks.
@@ -6,12 +6,12 @@ file's `Content`: its hash, its size and its references to chunks.
     the client claims      this node
     -----------------      ---------
     the id of a chunk      checked it when the chunk arrived
-    the chunks of a file   checks that all are stored here; skips empty ones
+    the chunks of a file   checks that all are stored locally, and skips empty chunks
     the hash of a file     computes it from the bytes, and compares
     the size of a file     adds up the sizes of the chunks, and compares
 
-The bytes are read once to compute the hash. They are not read at all if the file's only chunk came
-in the same request, or if the tree has a file with the same references, as after a rename.
+The bytes are read once to compute the hash. They are not read at all if the file's only chunk
+arrived in the same request, or if the tree has a file with the same references, as after a rename.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -77,7 +77,7 @@ def compose(store: Store, plans: Sequence[Plan], known: Known) -> list[Content]:
 def _of_one_chunk(
     plan: Plan, sizes: Mapping[bytes, int], singles: Mapping[bytes, bytes]
 ) -> Content | None:
-    """Return the content of a file whose only chunk is hashed, as most are; None for others."""
+    """Return the content of a single-chunk file whose hash is known, or None otherwise."""
     name = plan.chunks[0] if len(plan.chunks) == 1 else b""
     size, whole = sizes.get(name), singles.get(name)
     if not size or whole is None or plan.size not in (None, size):
@@ -126,8 +126,8 @@ def _draft(
         if not size:
             continue
         total += size
-        # `core.chunks.manifest` limits the number of chunks in any run of them. This is the
-        # largest excess of a run that ends here; a run with a negative one is dropped.
+        # `core.chunks.manifest` limits the number of chunks in any consecutive run. This is the
+        # largest excess of a run that ends here. A run with a negative excess is dropped.
         crowd = max(crowd, 0) + DENSITY - size
         if crowd > SLACK * DENSITY:
             raise refusal(plan.path, "it is cut into more chunks than any file needs")

@@ -47,10 +47,10 @@ class Keeping(Protocol):
         """Whether the content of the file with this tree key belongs here."""
 
     def is_limited_at(self, key: bytes) -> bool:
-        """Whether not all nodes keep the content of the file with this tree key."""
+        """Whether only some nodes store the content of the file with this tree key."""
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
-        """Return the nodes that keep a file, its owner first; None if all do."""
+        """Return the nodes that store a file, owner first, or None if all nodes do."""
 
     def owe(self) -> None:
         """Durably record that content that belongs on this node is missing."""
@@ -65,25 +65,25 @@ class KeepsAll:
     has_lost = False
 
     def keeps(self, key: bytes) -> bool:
-        """See the contract."""
+        """See `ContentPlacement`."""
         del key
         return True
 
     def is_limited_at(self, key: bytes) -> bool:
-        """See the contract."""
+        """See `ContentPlacement`."""
         del key
         return False
 
     def holders(self, path: TreePath) -> None:
-        """See the contract."""
+        """See `ContentPlacement`."""
         del path
 
     def owe(self) -> None:
-        """See the contract."""
+        """See `ContentPlacement`."""
 
 
 class BorrowedChunks:
-    """The chunks of a store, and borrowed ones; a `ChunkSource`. Safe from any thread."""
+    """A `ChunkSource` for the chunks of a store and for borrowed chunks. Thread-safe."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -161,7 +161,7 @@ class BorrowedChunks:
         with self._lock:
             found = [self._unread.get(name) or self._read.get(name) for name in ids]
             lent = {chunk.id: chunk for chunk in found if chunk is not None}
-            # A chunk that was missing may have come meanwhile.
+            # A chunk that was missing may have arrived meanwhile.
             for name in [name for name, chunk in lent.items() if not is_sound(chunk)]:
                 self._drop(name)
                 self._damaged.append(name)

@@ -1,7 +1,7 @@
 """Stores files from a stream of bytes, and reads ranges of them.
 
-`Upload` cuts a stream into chunks and stores those that are new. `FileReader` reads a file's
-chunks and checks each against its id. `LostChunks` lists those that failed.
+`Upload` splits a stream into chunks and stores the new ones. `FileReader` reads a file's chunks
+and verifies each against its id. `LostChunks` lists the chunks that failed verification.
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
@@ -47,7 +47,7 @@ class LostChunkError(CorruptError):
     def __init__(self, message: str, chunks: Collection[bytes]) -> None:
         super().__init__(message)
         self.chunks = frozenset(chunks)
-        # Ids of the chunks that the reader needs next, in order; they may be here.
+        # Ids of the chunks that the reader needs next, in order. They may be stored locally.
         self.ahead: tuple[bytes, ...] = ()
 
 
@@ -76,10 +76,10 @@ class Upload:
         self.size = 0
 
     def feed(self, data: bytes) -> None:
-        """Store the next bytes of the file, best a few MiB at a time.
+        """Store the next bytes of the file, ideally a few MiB at a time.
 
-        Raises `FullError` if there is no disk space for them, and `UnavailableError` if the disk
-        refused them.
+        Raises `FullError` if there is not enough disk space, and `UnavailableError` if the write
+        fails.
         """
         self.size += len(data)
         self._whole.update(data)
@@ -89,7 +89,7 @@ class Upload:
             self._store_waiting()
 
     def finish(self) -> Content:
-        """Store the last chunk, return the content; the next commit makes all chunks durable."""
+        """Store the last chunk and return the content. The next commit makes it durable."""
         rest = self._chunker.finish()
         if rest:
             self._add_chunk(rest)
@@ -127,10 +127,11 @@ def store_chunks(
     *,
     compresses: bool = True,
 ) -> int:
-    """Store those chunks that the store does not hold, and return their number.
+    """Store the chunks that the store does not have yet, and return their number.
 
-    The caller has checked their bytes against their ids. For ``take`` see `Upload`. With
-    ``compresses``, plain chunks that shrink are compressed; otherwise each is stored as given.
+    The caller has verified the chunks against their ids. For ``take``, see `Upload`. With
+    ``compresses``, plain chunks are compressed if that makes them smaller. Otherwise each chunk is
+    stored as given.
     """
     fresh = store.touch([chunk.id for chunk in chunks])
     # Compressing takes the most time, so only what the store lacks is compressed.
@@ -181,7 +182,7 @@ class FileReader:
         self._may_lack = may_lack
 
     def chunk(self, name: bytes) -> bytes | memoryview:
-        """Return the plain bytes of one chunk, checked; else raise `LostChunkError`."""
+        """Return the verified plain bytes of one chunk, or raise `LostChunkError`."""
         found = self._store.chunks([name])
         if not found:
             raise _missing([name])
@@ -342,12 +343,12 @@ def is_content_of(content: Content, data: bytes | memoryview) -> bool:
 
 
 class LostChunks:
-    """The list of lost chunks. Blocking; safe from any thread.
+    """Tracks lost chunks. Blocking and thread-safe.
 
     A reader that finds a damaged chunk quarantines it (`Store.quarantine`), which writes a local
-    record with its id. `cluster.source` fetches the chunk from a peer, now or after a restart, and
-    then the record is removed. A chunk that no peer could send for `KEEP_MS` is dropped from the
-    list, too: most likely no file needs it.
+    record with its id. `cluster.source` fetches the chunk from a peer, immediately or after a
+    restart, and the record is then removed. If no peer can supply a chunk for `KEEP_MS`, it is
+    also dropped from the list, because most likely no file needs it.
     """
 
     def __init__(self, store: Store, proven: ProvenTime) -> None:

@@ -1,8 +1,13 @@
-"""The interface of a store, and the records that pass through it.
+"""Defines the interface of a store and the records that it uses.
 
-A store keeps immutable chunks and tree nodes by hash, one *head* that names the current trees,
-the *feed* of changes that led there, the paths in conflict, and *notes*: small local records
-(links, cursors, settings) that are not replicated.
+A store holds:
+
+- immutable chunks and tree nodes, by hash;
+- one *head*, which identifies the current trees;
+- the *feed* of changes that led to that head;
+- the paths in conflict;
+- *notes*, which are small local records that do not replicate, such as peer connections, cursors
+  and settings.
 
 Every implementation passes ``tests/storage/test_store_contract.py``.
 """
@@ -21,13 +26,13 @@ from aeorsync.storage.store.disk_space import Room
 from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes, NoteStore, packed
 
 OLDEST = 0
-"""Birth (`Commit.nodes`) of tree nodes that no commit of this store made."""
+"""The creation seq (`Commit.nodes`) of tree nodes that no commit of this store created."""
 
 
 CARE = "care"
-"""Space of the local records about maintenance: what is due, and when it last ran."""
+"""Namespace of the local records about maintenance: what is due, and when it last ran."""
 AHEAD = Note(CARE, "ahead", FLAG)
-"""The local record that says that versions may have stamps from the future."""
+"""Local flag that versions with future stamps may exist."""
 PERMIT = Note(CARE, "permit", RAW)
 """The local record that identifies the one garbage collection allowed to evict other nodes'
 content."""
@@ -76,7 +81,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     root: bytes  # root of the tree of live entries
     graves: bytes  # root of the tree of tombstones
     seq: int  # number of the last change in the feed
-    stamp: int  # last hybrid logical stamp given out or seen
+    stamp: int  # last hybrid logical stamp issued or seen
     incarnation: int  # first half of every dot this database makes; random, never reused
     n: int  # second half of the last dot made
     node: int  # this node's id, 1 to 2**53 - 1
@@ -109,7 +114,7 @@ class Commit(msgspec.Struct, frozen=True):
 
     before: Head  # the head this was built on
     after: Head
-    # Tree nodes by id; those the store does not hold yet are born at `after.seq`.
+    # Tree nodes by id. New nodes get `after.seq` as their creation seq.
     nodes: dict[bytes, bytes] = msgspec.field(default_factory=dict)
     dropped: Collection[bytes] = ()  # ids of tree nodes that `before` needs and `after` does not
     changes: Sequence[Change] = ()  # feed rows, ascending, ending at `after.seq`
@@ -139,9 +144,9 @@ class Compacted:
 
     packs: int = 0  # files that were rewritten or removed
     moved_bytes: int = 0  # bytes of chunks still in use that were copied to another pack
-    freed_bytes: int = 0  # bytes given back to the file system
-    damaged: tuple[bytes, ...] = ()  # chunks that were found damaged on the way, and quarantined
-    held_back: str | None = None  # why garbage stays in packs that were to be rewritten
+    freed_bytes: int = 0  # bytes returned to the file system
+    damaged: tuple[bytes, ...] = ()  # chunks that were found damaged and quarantined
+    held_back: str | None = None  # why garbage remains in packs that were due for rewriting
 
 
 class OpenFile(Protocol):
@@ -153,7 +158,7 @@ class OpenFile(Protocol):
 
 
 class ChunkRange(msgspec.Struct, frozen=True, gc=False):
-    """The range of a file that holds the stored bytes of a chunk."""
+    """The byte range in a file that holds a stored chunk."""
 
     file: OpenFile
     at: int  # offset of the first byte
@@ -163,9 +168,9 @@ class ChunkRange(msgspec.Struct, frozen=True, gc=False):
 
 
 class Store(Protocol):
-    """Keeps chunks, tree nodes, one head and its feed.
+    """Stores chunks, tree nodes, one head and its feed.
 
-    All methods block and are safe from any thread.
+    All methods are blocking and thread-safe.
     """
 
     is_shared: bool  # whether other processes may write to it as well
@@ -194,7 +199,7 @@ class Store(Protocol):
 
     @property
     def pins(self) -> "Pins":
-        """The open views, whose tree nodes stay."""
+        """The open views, whose tree nodes must be retained."""
 
     def head(self) -> Head:
         """Return the current head, as far as this process knows."""
@@ -217,14 +222,14 @@ class Store(Protocol):
         """
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
-        """Add chunks; those already held are left as they are.
+        """Add chunks. Chunks that are already stored are unchanged.
 
-        They are readable once this returns, durable once a later `commit` or `flush` returns.
-        The data may be a view into the caller's memory; the store does not refer to it
-        afterwards. The caller has checked that each chunk's bytes match its id.
+        The chunks are readable once this method returns, and durable once a later `commit` or
+        `flush` returns. The data may be a view into the caller's memory, and the store keeps no
+        reference to it. The caller has verified each chunk against its id.
 
-        With ``are_missing``, `touch` has just returned all of them, and none is listed twice: then
-        they are not looked up again.
+        ``are_missing`` means that `touch` has just reported all the chunks as missing and that
+        none is listed twice. They are then not looked up again.
         """
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
@@ -248,7 +253,7 @@ class Store(Protocol):
         """
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
-        """Return the plain size in bytes of each of these chunks that is held, as it was put."""
+        """Return the plain size in bytes of each stored chunk, as given to `put_chunks`."""
 
     def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
         """Return the file ranges of stored chunks, omitting chunks that are not in files.
@@ -274,22 +279,22 @@ class Store(Protocol):
         """
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
-        """Return the bytes of a tree node; the caller reads ``following`` next.
+        """Return the bytes of a tree node. ``following`` lists the nodes to be read next.
 
-        Raises `CorruptError` if the node is not held.
+        Raises `CorruptError` if the node is not stored.
         """
 
     def put_nodes(self, nodes: dict[bytes, bytes]) -> None:
-        """Add tree nodes that no commit made, such as those of a peer; durable on return.
+        """Add tree nodes that no commit created, such as those from a peer; durable on return.
 
-        They belong to trees of the past, so they count as born at `OLDEST`.
+        The nodes belong to past trees, so their creation seq is `OLDEST`.
         """
 
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
         """Return those tree nodes that the store does not hold."""
 
     def keep_until(self, seq: int | None) -> None:
-        """Make `commit` retain dropped nodes born at or before ``seq``. Durable on return.
+        """Make `commit` retain dropped nodes created at or before ``seq``. Durable on return.
 
         With None, as in a new store, no nodes are retained. Nodes retained earlier may remain
         until `sweep` removes them.
@@ -313,10 +318,10 @@ class Store(Protocol):
     def sweep(
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
-        """Remove these nodes and chunks from the index; all or nothing, durable on return.
+        """Atomically remove these nodes and chunks from the index; durable on return.
 
-        Chunks touched at ``before`` (milliseconds since the Unix epoch) or later stay. False means
-        that nothing was removed, since there is a ``permit`` that is not the record `PERMIT`.
+        Chunks touched at or after ``before`` (milliseconds since the Unix epoch) are kept. Returns
+        False, and removes nothing, if ``permit`` is given and differs from the `PERMIT` record.
         """
 
     def compact(
@@ -345,24 +350,24 @@ class Store(Protocol):
         """
 
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
-        """Search all packs for chunks that the index lost, and hold them again.
+        """Search all packs for chunks that the index has lost, and reindex them.
 
-        Returns those of ``ids`` that were found, each checked; durable on return.
+        Returns the members of ``ids`` that were found and verified. Durable on return.
         """
 
     def trim_feed(self, upto: int) -> None:
         """Remove feed rows with ``seq`` <= ``upto``, and the roots recorded before it."""
 
     def commit(self, commit: Commit) -> Collection[bytes]:
-        """Publish a new head with everything in ``commit``; all or nothing, durable on return.
+        """Atomically publish a new head with everything in ``commit``; durable on return.
 
-        Every chunk put before this call is durable when it returns. Dropped tree nodes are removed
-        by a later commit, once no open view needs them.
+        Every chunk added before this call is durable when it returns. Dropped tree nodes are
+        removed by a later commit, once no open view needs them.
 
-        Returns ids of the tree nodes that were removed. Raises `StaleError` if ``commit.before``
-        is not the head; nothing was changed. Raises `UnavailableError` if the disk refused;
-        the head stays. After a failed fsync of chunks the store refuses all writes until the disk
-        makes data durable again.
+        Returns the ids of the tree nodes that were removed. Raises `StaleError`, without changing
+        anything, if ``commit.before`` is not the current head. Raises `UnavailableError`, leaving
+        the head unchanged, if a write fails. After a failed fsync of chunks, the store rejects all
+        writes until the disk can store data durably again.
         """
 
     def flush(self) -> None:
@@ -397,13 +402,13 @@ class Store(Protocol):
         """Write (or, with None, remove) a local record; durable on return."""
 
     def sizes(self) -> StoreSizes:
-        """Count how much the store holds, row by row: too slow to call every second."""
+        """Measure the store by scanning its rows. Too slow to call every second."""
 
     def problems(self, *, repair: bool) -> list[tuple[str, str]]:
-        """Check the metadata beside chunks and tree nodes; return a kind and a sentence for each.
+        """Check the store's metadata, and return a kind and a description for each problem.
 
-        With ``repair`` it repairs what it can, and returns the rest. Raises `CorruptError` if it
-        cannot read any further.
+        With ``repair``, repairable problems are fixed and only the others are returned. Raises
+        `CorruptError` if the metadata becomes unreadable.
         """
 
     def close(self) -> None:
@@ -411,7 +416,7 @@ class Store(Protocol):
 
 
 class Pins:
-    """Counts the readers of each head, for the store that it belongs to. Safe from any thread.
+    """Counts the readers of each head of a store. Thread-safe.
 
     Nodes that a commit replaced are removed by a later commit, once no reader has a head that
     needs them.
@@ -449,7 +454,7 @@ class Pins:
             oldest = min(self._readers, default=None)
             if oldest is None:
                 return list(self._dropped)
-            # They are in the order in which they were dropped, and a reader may keep very many.
+            # Nodes are in drop order, so stop early: a reader may be pinning very many.
             old = takewhile(lambda item: item[1] <= oldest, self._dropped.items())
             return [name for name, _ in old]
 
@@ -469,8 +474,8 @@ class Pins:
 def dropped_at(commit: Commit) -> int:
     """Return the first seq at which no reader needs the nodes that a commit dropped.
 
-    A commit that only removes tombstones keeps the seq of the head before it. With seq + 1,
-    readers of that head are not taken for readers of the new one.
+    A commit that only removes tombstones keeps the seq of the previous head. Using seq + 1 ensures
+    that readers of the previous head are not mistaken for readers of the new head.
     """
     return max(commit.after.seq, commit.before.seq + 1)
 
@@ -488,5 +493,5 @@ def known_epochs(store: NoteStore) -> list[tuple[int, int]]:
 
 
 def new_epoch() -> int:
-    """Return a random name for an epoch, 1 to 2**63 - 1."""
+    """Return a random epoch id from 1 to 2**63 - 1."""
     return randomness.nonzero(63)

@@ -1,4 +1,4 @@
-"""Turns plain bytes into stored chunks and back; compresses a chunk where that saves space."""
+"""Converts between plain bytes and stored chunks, compressing where that saves space."""
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
@@ -35,9 +35,9 @@ def is_sound(chunk: StoredChunk) -> bool:
 
 
 def unchecked(chunk: StoredChunk) -> bytes | memoryview:
-    """Return the plain bytes of a chunk without checking them; the caller does that.
+    """Return the plain bytes of a chunk without verifying them. The caller must verify them.
 
-    It never takes more memory than the largest chunk, whatever the stored bytes claim.
+    Memory use never exceeds the maximum chunk size, whatever the stored bytes claim.
 
     Raises `CorruptError` if the bytes cannot be decompressed, or the codec is unknown.
     """

@@ -1,7 +1,7 @@
-"""Opens the SQLite file of the embedded store: schema, connections, settings.
+"""Opens the SQLite file of the embedded store, and manages its schema and connections.
 
-WAL with ``synchronous=FULL``: a transaction is on disk when it returns. One connection writes,
-under `Database.write_lock`; each reading thread has a connection of its own.
+The database uses WAL with ``synchronous=FULL``, so a transaction is on disk when it returns. One
+connection writes, under `Database.write_lock`. Each reading thread has its own connection.
 """
 
 import sqlite3
@@ -116,10 +116,10 @@ class Database:
     """Connections to one SQLite file."""
 
     def __init__(self, path: Path) -> None:
-        """Open the file, making it with an empty schema when it is new.
+        """Open the file, or create it with an empty schema.
 
-        Raises `CorruptError` if the file is damaged, is not our database, or has a newer schema
-        version, and `UnavailableError` if the disk refused to open it.
+        Raises `CorruptError` if the file is damaged, is not an aeorsync database, or has a newer
+        schema version. Raises `UnavailableError` if a disk error prevents opening it.
         """
         self._path = path
         self._file: tuple[int, int] | None = None
@@ -186,10 +186,10 @@ class Database:
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """Write in one durable transaction; rolled back when the block raises.
+        """Open a durable write transaction, which is rolled back if the block raises.
 
-        Raises `UnavailableError` if the disk refused, `CorruptError` if the file is damaged;
-        readers see no change then.
+        Raises `UnavailableError` if a write fails, and `CorruptError` if the file is damaged.
+        Readers see no change in either case.
         """
         with self.write_lock:
             self.require_there()
@@ -206,11 +206,11 @@ class Database:
                 raise
 
     def fold(self) -> bool:
-        """Copy the write-ahead log into the file, as far as readers and disk space allow.
+        """Checkpoint the write-ahead log, as far as readers and disk space allow.
 
         The next transaction then overwrites the log from its start, so it needs no more space.
 
-        Returns whether all of it is durable in the file.
+        Returns whether the whole log is durable in the database file.
         """
         with self.write_lock, suppress(sqlite3.Error):
             ((is_busy, pages, copied),) = self.writer.execute("PRAGMA wal_checkpoint(PASSIVE)")
@@ -249,7 +249,7 @@ class Database:
             connection.execute("PRAGMA synchronous=FULL")
             connection.execute("PRAGMA temp_store=MEMORY")
         except BaseException:
-            connection.close()  # otherwise it could lock the file for the next one
+            connection.close()  # otherwise it could lock out the next connection
             raise
         return connection
 

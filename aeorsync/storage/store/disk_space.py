@@ -46,7 +46,7 @@ SHARE: Final = 32
 _PARTS: Final = 4
 """Number of parts in which the reserve is released."""
 FULL: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
-"""Errors of the system for a full disk, a full quota, and a file over the size limit."""
+"""The errno values for a full disk, an exceeded quota, and a file over the size limit."""
 _ENDLESS: Final = 1 << 62
 _PROBE: Final = 64 << 10
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -88,7 +88,7 @@ class Room:
         return work()
 
     def keep(self) -> None:
-        """Restore the reserve where there is space; to be called regularly."""
+        """Restore the reserve if there is space. Call this regularly."""
 
     @property
     def is_short(self) -> bool:
@@ -103,7 +103,7 @@ class DiskRoom(Room):
         super().__init__()
         # Called after a part of the reserve was given to the database.
         self.relief: Callable[[], object] = lambda: None
-        # Called when the reserve is used up; frees other space and returns its bytes.
+        # Called when the reserve is exhausted; frees other space and returns the bytes freed.
         self.last: Callable[[], int] = lambda: 0
         self._folder = folder
         self._wall = wall
@@ -159,7 +159,7 @@ class DiskRoom(Room):
                 self._reserve.grow()
 
     def save(self) -> None:
-        """Restore the reserve with the space that the closed database gave back."""
+        """Restore the reserve using the space freed by closing the database."""
         if self._keeps:
             with self._lock:
                 self._reserve.grow()
@@ -215,7 +215,7 @@ def is_full(error: OSError) -> bool:
 
 
 def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableError:
-    """Return the error for a write that the disk refused."""
+    """Return the error for a failed disk write."""
     kind = FullError if is_full(error) else UnavailableError
     return kind(f"the disk refused a write: {error.strerror}; {kept}")
 
@@ -280,7 +280,7 @@ class Reserve:
         return max(0, Disk.of(self._folder).part(SIZE) - self.held)
 
     def grow(self) -> None:
-        """Add the missing bytes; if the disk refuses, a half, a quarter or an eighth of them."""
+        """Grow the reserve by the missing bytes or, failing that, by 1/2, 1/4 or 1/8 of them."""
         held, missing = self.held, self.missing
         for part in range(_PARTS if missing else 0):
             with suppress(OSError):

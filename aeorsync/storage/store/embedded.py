@@ -1,12 +1,12 @@
-"""Keeps a store in one folder: packs and one SQLite file. `Store` in ``base`` is its contract.
+"""Implements `Store` in one folder, with packs and one SQLite file.
 
     DATA/lock            held while a process has the store open
     DATA/meta.sqlite3    head, tree nodes, chunk index, feed, conflicts, notes
     DATA/packs/          chunk bytes
 
-Write order, in `EmbeddedStore.commit`: (1) chunk bytes, (2) fsync of the packs, (3) one SQLite
-transaction with index rows, tree nodes, feed and head. A crash between two steps leaves only
-bytes that nothing refers to.
+`EmbeddedStore.commit` writes in this order: (1) chunk bytes, (2) fsync of the packs, (3) one
+SQLite transaction with index rows, tree nodes, feed and head. A crash between two steps leaves
+only unreferenced bytes.
 """
 
 import sqlite3
@@ -68,12 +68,12 @@ _location = msgspec.msgpack.Decoder(Location).decode
 _PLACE = (bytes, int, int, int, int, int)
 _FLUSH_ROWS = 8192
 _FLUSH_BYTES = 64 << 20
-"""Pending chunks, and their bytes, at which a long upload makes them durable before its commit."""
-_FAR_BEHIND = 4  # times either limit: then every writer waits for the disk
+"""The pending chunk count and size at which a long upload flushes before its commit."""
+_FAR_BEHIND = 4  # at this multiple of either limit, all writers wait
 
 
 class EmbeddedStore(Records):
-    """`storage.store.base.Store` documents its methods."""
+    """A store in a data folder. `storage.store.base.Store` documents its methods."""
 
     def __init__(self, folder: Path, first_head: Head, wall: WallClock | None = None) -> None:
         """Open the store in ``folder``, which must exist.
@@ -256,7 +256,7 @@ class EmbeddedStore(Records):
     @may_use_reserve
     def keep_until(self, seq: int | None) -> None:
         kept = -1 if seq is None else seq
-        self._kept = max(self._kept, kept)  # keeps more even if the disk refuses the record
+        self._kept = max(self._kept, kept)  # retain more even if writing the record fails
         with self._database.transaction() as db:
             write_note(db, *KEPT.row(kept))
         self._kept = kept
@@ -336,7 +336,7 @@ class EmbeddedStore(Records):
             rows = self._pending.sync()
             removed = self.pins.removable_nodes(commit)
             with self._indexing(rows) as db:
-                if removed:  # first, so that the new nodes take their pages
+                if removed:  # first, so that the new nodes reuse their pages
                     db.executemany(
                         "DELETE FROM nodes WHERE name = ? AND born > ?",
                         ((name, self._kept) for name in removed),
@@ -437,7 +437,7 @@ class EmbeddedStore(Records):
         if head is not None:
             return head
         if self._database.rows("SELECT 1 FROM roots LIMIT 1"):
-            # A store gets its head when it is made: this one is damaged, not new.
+            # A store gets its head on creation, so this store is damaged, not new.
             raise CorruptError(f"the database is damaged (its head is gone); {REMEDY}")
         with self._database.transaction() as db:
             write_head(db, first_head)

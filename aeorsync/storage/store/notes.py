@@ -48,12 +48,12 @@ FLAG: Final[Form[bool]] = Form(lambda _: b"1", lambda _: True)
 
 
 def packed(shape: type[T]) -> Form[T]:
-    """Return the form of values in MessagePack."""
+    """Return the MessagePack encoding for values of a type."""
     return Form(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
 
 
 def as_json(shape: type[T]) -> Form[T]:
-    """Return the form of values in JSON."""
+    """Return the JSON encoding for values of a type."""
     return Form(msgspec.json.encode, msgspec.json.Decoder(shape).decode)
 
 

@@ -212,7 +212,7 @@ def returned_packs(store: NoteStore, packs: Packs) -> set[int]:
 
 
 def grown(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
-    """Return the packs that are longer than `AWAY` says."""
+    """Return the packs that are longer than the size recorded in `AWAY`."""
     return {number for number, size in away.items() if sizes.get(number, 0) > size}
 
 

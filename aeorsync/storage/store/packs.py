@@ -3,13 +3,13 @@
     pack     = magic (16 bytes) record*
     record   = chunk id (32) codec (u8) stored size (u32) plain size (u32) stored bytes
 
-Integers are big-endian. The index in the database has the location of each chunk; the headers of
-the records allow rebuilding it from the packs alone. A pack is *sealed*, and never appended to
-again, when it has reached `SEAL_SIZE`.
+Integers are big-endian. The index in the database stores the location of each chunk. The record
+headers make it possible to rebuild the index from the packs alone. A pack that reaches `SEAL_SIZE`
+is *sealed* and is never appended to again.
 
 After a crash, the newest pack may end with records that are not in the index. The next process
-does not append behind them, nor does it cut them off, since the index may come from an older
-backup. It starts a new pack, and `storage.store.compaction` gives the space back.
+neither appends after them nor truncates them, because the index may come from an older backup. It
+starts a new pack, and `storage.store.compaction` reclaims the space.
 
 An appended chunk is `Pending` until it is durable and in the index.
 """
@@ -100,13 +100,13 @@ class _OpenPack:
 
 
 class Packs:
-    """The pack files of one folder. Safe from any thread: appends take a lock, reads need none."""
+    """The pack files of one folder. Thread-safe: appends take a lock, and reads need none."""
 
     def __init__(self, folder: Path, newest: int, end: int) -> None:
-        """Open a folder of packs, or make it.
+        """Open or create a folder of packs.
 
-        ``newest`` is the number of the newest pack in the index (0 for none), and ``end`` the
-        offset behind its last indexed record.
+        ``newest`` is the number of the newest pack in the index (0 for none). ``end`` is the
+        offset at which its last indexed record ends.
         """
         self._folder = folder
         # Cached, because every append needs a path and building one takes longer than the write.
@@ -120,9 +120,9 @@ class Packs:
         sync_folder(folder.parent)
         self._place = _identity(folder)
         sizes = self.sizes()
-        self.indexed = newest, end  # as it was opened
+        self.indexed = newest, end  # as of when the folder was opened
         # A missing pack may reappear, so its number is never reused.
-        self.newest = max(newest, *sizes, 0)  # 0 without any
+        self.newest = max(newest, *sizes, 0)  # 0 if there are no packs
         self._end = SEAL_SIZE
         self._begun = 0
         self._has_appended = False
@@ -130,7 +130,7 @@ class Packs:
             self._end = self._begun = end
 
     def append(self, chunks: Sequence[StoredChunk]) -> list[Location]:
-        """Append chunks to the newest pack; readable at once, durable after `sync`."""
+        """Append chunks to the newest pack. They are readable now and durable after `sync`."""
         with self._append_lock:
             self._has_appended = True
             if self._end >= SEAL_SIZE or self.gone([self.newest]):
@@ -238,7 +238,7 @@ class Packs:
         return found
 
     def _read_run(self, run: Sequence[tuple[bytes, Location]]) -> bytes:
-        """Return all bytes from the first chunk of a run to its last; none after any error."""
+        """Return the bytes that span a run of chunks, or empty bytes on any error."""
         first, last = run[0][1], run[-1][1]
         size = last.at + last.stored - first.at
         try:
@@ -309,7 +309,8 @@ class Packs:
     def remove(self, number: int) -> None:
         """Remove a sealed pack without indexed chunks; durable on return.
 
-        Threads that are reading it can go on; its space is free when the last of them is done.
+        Threads that are reading the pack can continue. Its space is freed when the last of them
+        finishes.
         """
         self._removed.add(number)
         self._path(number).unlink(missing_ok=True)
@@ -317,7 +318,7 @@ class Packs:
         sync_folder(self._folder)
 
     def records(self, number: int) -> Iterator[tuple[bytes, Location]]:
-        """Yield ids and locations from the headers of the records, unchecked, up to a torn one."""
+        """Yield the unverified id and location of each record, up to a truncated record."""
         handle = self._handle(number)
         end = os.fstat(handle.descriptor).st_size
         at = len(MAGIC)
@@ -449,7 +450,7 @@ class Pending:
             return {place.pack for place in self._places.values()}
 
     def put(self, chunks: Sequence[StoredChunk]) -> None:
-        """Append chunks. Raises `UnavailableError` if the disk refused."""
+        """Append chunks. Raises `UnavailableError` if the write fails."""
         with self.put_lock:
             try:
                 places = self._packs.append(chunks)
@@ -509,8 +510,8 @@ class Pending:
     def mend(self) -> None:
         """Recover from a failed fsync, if there was one. The caller holds the write lock.
 
-        Raises `UnavailableError` if the pause since the last try is not over, or this try failed,
-        too.
+        Raises `UnavailableError` if the retry delay has not elapsed, or if this attempt also
+        fails.
         """
         if self._failure is None:
             return
@@ -549,8 +550,8 @@ class Pending:
             self._failure, self._pause_s = None, _PAUSE_S
             _log.warning("the disk stores data reliably again", chunks=len(moved))
             return
-        # A compaction may have copied chunks to the same packs. The count of failures tells it
-        # not to rely on the copies.
+        # A compaction may have copied chunks to the same packs. The changed failure count prevents
+        # it from relying on those copies.
         self._packs.failures += 1
         self._packs.seal(self._packs.newest)
         for number in range(before + 1, self._packs.newest + 1):

@@ -37,7 +37,7 @@ class ProvenTime:
         )
 
     def now_ms(self) -> int:
-        """Return milliseconds since the Unix epoch; never more than the wall clock says."""
+        """Return milliseconds since the Unix epoch, never later than the wall clock."""
         with self._lock:
             now, since = self._wall.now_ms(), self._wall.monotonic()
             reach = self._proven + int((since - self._since) * 1000 * PACE)

@@ -1,10 +1,11 @@
 """Reads and writes the rows of the embedded store's database.
 
-`Records` has the methods of the store that only read or write rows: feed, roots, conflicts, kept
-answers, local records. The functions below write rows inside a transaction of the caller.
+`Records` implements the store methods that only read or write rows: the feed, roots, conflicts,
+stored responses and local records. The module's functions write rows inside the caller's
+transaction.
 
-Chunks and tree nodes are checked against their ids. Every other row has a checksum of its own, so
-that damage by a failing disk is found:
+Chunks and tree nodes are verified against their ids. Every other row has its own checksum, to
+detect damage from a failing disk:
 
     rows     checked         if damaged                        repair
     ----     -------         ----------                        ------
@@ -13,12 +14,12 @@ that damage by a failing disk is found:
                              compare trees                     peers list everything once
     roots    by `problems`   peers may miss changes until      remove the row
                              they compare trees
-    nodes    by `problems`   the birth is wrong, so the node   set the birth to `OLDEST`
-                             may be removed too early
+    nodes    by `problems`   the creation seq is wrong, so     set the creation seq to `OLDEST`
+                             the node may be removed too early
 
-CRC-32 finds damage by disks; it does not protect from people. The time at which a chunk was
-touched has no checksum, since it only decides when garbage is removed. Rows written by older
-versions of aeorsync have no checksum.
+CRC-32 detects disk damage but does not protect against tampering. A chunk's touch time has no
+checksum, because it only determines when garbage is removed. Rows written by older versions of
+aeorsync have no checksum.
 """
 
 import sqlite3
@@ -53,7 +54,7 @@ from aeorsync.storage.store.packs import Location
 
 HEAD: Final = Note("head", "current", packed(Head))
 KEPT: Final = Note("nodes", "kept", DECIMAL)
-"""Replaced tree nodes born up to this seq are retained. -1 means none."""
+"""Replaced tree nodes created up to this seq are retained. -1 means none."""
 END: Final = Note("packs", "end", packed(tuple[int, int]))
 """The newest pack, and where its last indexed chunk ends."""
 _INTERNAL_NOTES = {EPOCHS.key, HEAD.key, KEPT.key}
@@ -252,7 +253,7 @@ class Records:
 
 
 def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = OLDEST) -> None:
-    """Add tree nodes born at ``seq``; existing ones keep their birth."""
+    """Add tree nodes created at ``seq``. Existing nodes keep their creation seq."""
     db.executemany(
         "INSERT OR IGNORE INTO nodes (name, body, born, sum) VALUES (?, ?, ?, ?)",
         ((name, body, seq, number_sum(name, seq)) for name, body in nodes.items()),
@@ -337,7 +338,7 @@ def write_answers(db: sqlite3.Connection, answers: dict[bytes, bytes]) -> None:
 
 def _trim_feed(db: sqlite3.Connection, upto: int) -> None:
     db.execute("DELETE FROM feed WHERE seq <= ?", (upto,))
-    # The root at ``upto`` stays: a reader that has it can go on with the remaining rows.
+    # Keep the root at ``upto``, so a reader that has it can continue with the remaining rows.
     db.execute("DELETE FROM roots WHERE seq < ?", (upto,))
 
 
@@ -350,7 +351,7 @@ def change_sum(change: Change) -> int:
 
 
 def number_sum(name: bytes, number: int) -> int:
-    """Return the checksum of an id with its number: a root's ``seq``, or a tree node's birth."""
+    """Return the checksum of an id and its number: a root's seq or a node's creation seq."""
     return zlib.crc32(name, zlib.crc32(b"%d" % number))
 
 

@@ -1,1 +1,1 @@
-"""Reads tree nodes from the store, and gives consistent views of whole trees."""
+"""Reads tree nodes from the store, and provides consistent views of whole trees."""

@@ -14,7 +14,7 @@ from aeorsync.storage.tree.views import NodeCache, checked
 class NodeBodies:
     """The response to a request for tree nodes."""
 
-    found: dict[bytes, bytes]  # bytes by id, checked
+    found: dict[bytes, bytes]  # verified bytes by id
     missing: list[bytes]  # ids of nodes that are missing or damaged here
     rest: list[bytes]  # ids of nodes omitted because of the size limit
 
@@ -61,9 +61,9 @@ class Trees:
         self._store.put_nodes(nodes)
 
     def regain(self, name: bytes, body: bytes) -> None:
-        """Replace a damaged or lost node of our own trees; durable on return.
+        """Replace a damaged or lost node of a local tree; durable on return.
 
-        Raises `CorruptError` if the bytes do not match the id; nothing was changed.
+        Raises `CorruptError`, without changing anything, if the bytes do not match the id.
         """
         checked(name, body)
         # A store does not replace nodes that it holds, so the damaged one is removed first.

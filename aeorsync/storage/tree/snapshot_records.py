@@ -61,19 +61,19 @@ ReadContent = Callable[[Content], Iterator[bytes | memoryview]]
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """A tree of the past."""
+    """The record of a snapshot, which preserves a past state of the tree."""
 
-    id: str  # random hex; names it for ever
-    name: str  # for people; two nodes may have given the same name to two snapshots
+    id: str  # permanent random id, in hex
+    name: str  # display name; not unique if two nodes chose it concurrently
     root: str  # hex root of its live tree
     graves: str = _EMPTY  # hex root of its tree of tombstones
     created_at: int  # milliseconds since the Unix epoch
     metadata: dict[str, str] = {}
-    kind: str = "manual"  # `manual`, or `auto` for one made before something is replaced
+    kind: str = "manual"  # `manual`, or `auto` for an automatic snapshot
     node: int = 0
-    # The operation that an automatic one was made before: `restore`, `promote` or `delete`.
+    # The operation that an automatic snapshot preceded: `restore`, `promote` or `delete`.
     reason: str = ""
-    # Name and root of the snapshot that this restore then brought back.
+    # Name and root of the snapshot to which the tree was then restored.
     restored: tuple[str, str] | None = None
 
     @property
@@ -88,16 +88,16 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Fork(msgspec.Struct, frozen=True, kw_only=True):
-    """A second state of the tree, shown only to requests that name it."""
+    """The record of a fork: a writable branch, visible only to requests that select it."""
 
-    id: str  # random hex; names it for ever
-    name: str  # for people; two nodes may have given the same name to two forks
-    root: str  # hex root of the live tree it began with
-    graves: str = _EMPTY  # hex root of the tree of tombstones it began with
-    base: str = ""  # name of the snapshot it began with; empty when it began with the present tree
+    id: str  # permanent random id, in hex
+    name: str  # display name; not unique if two nodes chose it concurrently
+    root: str  # hex root of the base live tree
+    graves: str = _EMPTY  # hex root of the base tombstone tree
+    base: str = ""  # name of the base snapshot; empty if based on the current tree
     created_at: int  # milliseconds since the Unix epoch
     node: int = 0
-    is_promoted: bool = False  # only in a deleted record: whether it was promoted, not abandoned
+    is_promoted: bool = False  # in a deleted record: promoted, not abandoned
 
     @property
     def path(self) -> TreePath:
@@ -111,7 +111,7 @@ class Fork(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def trees(self) -> tuple[bytes, bytes]:
-        """Roots of the live tree and of the tree of tombstones it began with."""
+        """Roots of the base live tree and the base tombstone tree."""
         return bytes.fromhex(self.root), bytes.fromhex(self.graves)
 
 
@@ -174,7 +174,7 @@ def read_every(view: View, read: ReadContent) -> tuple[list[Snapshot], list[Fork
 
 
 def parse(data: bytes, shape: type[Record]) -> Record | None:
-    """Decode a record; None when the data is not one, as a peer may send anything."""
+    """Decode an untrusted record, or return None if it is invalid."""
     try:
         record = msgspec.json.decode(data, type=shape)
     except UNREADABLE:
@@ -186,14 +186,14 @@ def parse(data: bytes, shape: type[Record]) -> Record | None:
 
 
 def read_record(content: Content, read: ReadContent, shape: type[Record]) -> Record | None:
-    """Return the record in a file; None when it holds none, or its bytes are missing here."""
+    """Return the record in a file, or None if it is invalid or its content is missing."""
     with suppress(AeorError):
         return _read_record(content, read, shape)
     return None
 
 
 def read_trees(key: bytes, data: bytes, read: ReadContent) -> tuple[bytes, bytes] | None:
-    """Return the trees that a record names, given its key and its encoded entry; None for none."""
+    """Return the trees referenced by the record with this key and encoded entry, or None."""
     content = visible_versions(decode_entry(data)).winner.content
     if key.startswith(_FORKS):
         fork = read_record(content, read, Fork)
@@ -203,9 +203,9 @@ def read_trees(key: bytes, data: bytes, read: ReadContent) -> tuple[bytes, bytes
 
 
 def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Record | None:
-    """Return the record in a file; None when it holds none.
+    """Return the record in a file, or None if it is invalid.
 
-    Raises `AeorError` if its bytes are missing here.
+    Raises `AeorError` if its content is missing on this node.
     """
     if content.size > MAX_RECORD:
         return None
@@ -223,7 +223,7 @@ def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Re
 def _read_all(
     view: View, read: ReadContent, folder: TreePath, shape: type[Record]
 ) -> tuple[list[Record], bool]:
-    """Return all records of a kind, oldest first, and whether the bytes of each are here."""
+    """Return all records of a kind, oldest first, and whether all could be read."""
     found: list[Record] = []
     are_all = True
     for child in view.children(folder, system=True):

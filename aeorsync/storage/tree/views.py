@@ -1,7 +1,7 @@
 """Reads the trees as they were at one head.
 
-A `View` shows the state at which it was opened, whatever is committed meanwhile. The tree nodes it
-needs are kept until it is closed.
+A `View` shows the state at the time it was opened, regardless of later commits. The tree nodes
+that it needs are retained until it is closed.
 """
 
 import threading
@@ -255,9 +255,9 @@ class View:
     def children(
         self, folder: TreePath, *, system: bool = False, after: bytes = b""
     ) -> Iterator[Child]:
-        """Yield the direct children of a folder, in tree order, each once.
+        """Yield each direct child of a folder once, in tree order.
 
-        With a key ``after``, start behind the child that has this key or contains it.
+        If the key ``after`` is given, start after the child that has or contains this key.
         """
         key = to_key(folder)
         prefix = key + b"\0" if key else b""
@@ -381,7 +381,7 @@ class PinnedViews:
         self._views: dict[int, tuple[float, View]] = {}  # by seq, in order of expiry
 
     def put(self, view: View) -> None:
-        """Keep a view open, then close it; replaces one of the same head."""
+        """Hold a view open until it expires, replacing any view of the same head."""
         seq = view.head.seq
         with self._lock:
             _, same = self._views.pop(seq, (0, None))
