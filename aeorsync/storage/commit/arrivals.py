@@ -94,9 +94,9 @@ def records_of(versions: Iterable[NewVersion]) -> Iterator[tuple[bytes, State]]:
     for (_, _, arrival), run in groupby(ordered, lambda one: (one[0], one[1][0], one[3])):
         rows = list(run)
         (_, first, _, _), (_, last, key, _) = rows[0], rows[-1]
-        place = record_key(key, last)
-        if arrival is not None and len(place) < MAX_PATH:
-            yield place, _record(first, arrival)
+        tombstone_key = record_key(key, last)
+        if arrival is not None and len(tombstone_key) < MAX_PATH:
+            yield tombstone_key, _record(first, arrival)
 
 
 def _record(first: Dot, arrival: Arrival) -> State:
