@@ -32,9 +32,9 @@ def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
         if version.deleted
     )
     for directory, first, last in _ranges(deletions):
-        place = range_records.record_key(_KIND, directory, last)
-        if len(place) < MAX_PATH:
-            draft.set_aside(place, range_records.record_state(first))
+        tombstone_key = range_records.record_key(_KIND, directory, last)
+        if len(tombstone_key) < MAX_PATH:
+            draft.set_aside(tombstone_key, range_records.record_state(first))
 
 
 def is_record(key: bytes) -> bool:
