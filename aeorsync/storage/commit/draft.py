@@ -144,7 +144,7 @@ class Draft:
         self.operations += 1
         # These records go first in the feed. Otherwise a peer could receive a page of edits
         # without them and store the replaced versions again.
-        self._kept.update({place: self._open[place] for place in self._aside})
+        self._kept.update({record_key: self._open[record_key] for record_key in self._aside})
         self._kept.update(self._open)
         self._kept_via.update(self._open_via)
         self._forgotten |= self._open_forgotten
@@ -354,9 +354,9 @@ class Draft:
 
     def bury(self, tombstones: Iterable[Tombstone]) -> None:
         """Write system tombstones at the keys that have no entry yet."""
-        for place, state in tombstones:
-            if place is not None and self.entry(place) is None:
-                self._set(place, Entry((self._mint(state, ()),)), via=0)
+        for record_key, state in tombstones:
+            if record_key is not None and self.entry(record_key) is None:
+                self._set(record_key, Entry((self._mint(state, ()),)), via=0)
 
     def set_aside(self, place: bytes, state: State) -> None:
         """Write a system tombstone that precedes the operation's edits in the feed.
@@ -364,8 +364,8 @@ class Draft:
         Because of this order, a peer's tombstone may already exist here without its edit. An
         existing tombstone is replaced, because the retention period starts now.
         """
-        there = self.entry(place)
-        context = there.context if there else ()
+        existing = self.entry(place)
+        context = existing.context if existing else ()
         self._notice_copied_database(context)
         self._aside.append(place)
         self._set(place, Entry((self._mint(state, context),)), via=0)
@@ -471,8 +471,8 @@ class Draft:
     def edits_apart(self) -> DetachedEdits:
         """Return the edits of the operation that `begin_apart` started."""
         marks = ConflictMarks(self)
-        looked = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())
-        edits = {key: one for key, one in looked if one is not None}
+        built = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())
+        edits = {key: one for key, one in built if one is not None}
         return DetachedEdits(
             entries=self._open,
             via=self._open_via,
