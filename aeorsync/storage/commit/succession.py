@@ -43,8 +43,8 @@ def superseded_versions(before: Entry, after: Entry) -> list[Version]:
         if old in found or old in after.versions or old.is_purge:
             continue
         is_visible = old == visible.winner or old in visible.losers
-        goes_on = old in sides or any(_predecessor(before, new) == old for new in heirs)
-        if old.deleted or (is_visible and not goes_on):
+        continues = old in sides or any(_predecessor(before, new) == old for new in heirs)
+        if old.deleted or (is_visible and not continues):
             found.append(old)
     return found
 
@@ -95,8 +95,8 @@ class ArrivalRecorder:
             self._write(self._new)
 
     def _write(self, versions: list[NewVersion]) -> None:
-        for place, state in records_of(versions):
-            self._draft.set_aside(place, state)
+        for tombstone_key, state in records_of(versions):
+            self._draft.set_aside(tombstone_key, state)
 
     def _written_ms(self, version: Version) -> int:
         """Return the write time of a new version, which may reuse an earlier stamp."""
