@@ -86,15 +86,15 @@ class SweepGuard:
         """
         if not self._must_recheck:
             return
-        brought = {
+        added = {
             version.content
             for key, _, entry in draft.edits()
             if not (key in draft.told and self._placement().is_limited_at(key))
             for version in entry.versions
             if version.kind == Kind.FILE and not version.deleted
         }
-        brought = {one for one in brought if self._proven.get(one) != self._sweeps}
-        if brought and (fresh := brought - draft.knew()) and not self.touch(fresh):
+        added = {one for one in added if self._proven.get(one) != self._sweeps}
+        if added and (fresh := added - draft.knew()) and not self.touch(fresh):
             raise UnavailableError(
                 "some of these bytes were collected as garbage before they were committed;"
                 " nothing was changed; send them again"
