@@ -498,11 +498,11 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     entry, visible = draft.entry(to_key(source)), draft.live(source)
     if entry is None or visible is None:
         return
-    there = draft.entry(to_key(target))
-    context = there.context if there is not None else ()
+    target_entry = draft.entry(to_key(target))
+    context = target_entry.context if target_entry is not None else ()
     if seen is not None and draft.live(target) is not None:
         context = extend_base(draft, target, seen) or ()
-    saved = visible_versions(there).winner if there is not None and move.is_save else None
+    saved = visible_versions(target_entry).winner if target_entry is not None and move.is_save else None
     # Using one context for all versions preserves any conflict between them.
     for version in sorted((visible.winner, *visible.losers), key=lambda version: version.rank):
         is_same = version.created == move.source_created
