@@ -139,10 +139,10 @@ def add_seen_versions(seen: dict[int, int], trace: Trace) -> None:
     edit of the path that has not arrived here.
     """
     key, entry = trace
-    told: list[Dot] = [dot_of(key, version) for version in entry.versions]
+    seen_dots: list[Dot] = [dot_of(key, version) for version in entry.versions]
     if not key.startswith(HISTORY_PREFIXES):
-        told += entry.context
-    for incarnation, n in told:
+        seen_dots += entry.context
+    for incarnation, n in seen_dots:
         seen[incarnation] = max(n, seen.get(incarnation, 0))
 
 
@@ -160,8 +160,8 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
     The tree may be the live tree or the tombstone tree.
     """
     own = to_key(path)
-    for place in (own, *(folder + b"\0" + own for folder in _folders(root, read, to_key(FORKS)))):
-        for key, data in merkle.scan(root, read, place, place + b"\x01"):
+    for prefix in (own, *(folder + b"\0" + own for folder in _folders(root, read, to_key(FORKS)))):
+        for key, data in merkle.scan(root, read, prefix, prefix + b"\x01"):
             yield key, decode_entry(data)
 
 
