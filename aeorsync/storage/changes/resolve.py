@@ -122,23 +122,23 @@ def keep_both(
         or not (visible.losers or (has_content and is_leaf(visible)))
     ):
         raise no_conflict(path)
-    stood = (visible.winner, *visible.losers)
+    sides = (visible.winner, *visible.losers)
     if has_content and pick is None:
         chosen = next(
-            (one for one in stood if one.kind == Kind.DIRECTORY and not one.deleted), None
+            (one for one in sides if one.kind == Kind.DIRECTORY and not one.deleted), None
         )
     else:
         chosen = choose(path, entry, pick or "winner")
         if has_content and chosen.kind != Kind.DIRECTORY:
             raise ConflictError(f"{path} is also a folder, and only the folder can keep this name")
-    others = [one for one in stood if chosen is None or not is_same_state(one, chosen)]
+    others = [one for one in sides if chosen is None or not is_same_state(one, chosen)]
     saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
     copies = list(_save_copies(draft, path, saved, name, access))
     state = new_folder(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
     key, version = to_key(path), draft.write(path, state)
-    if len(stood) == 1:
+    if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
-        draft.bury(tombstones_of_sides(key, version, stood))
+        draft.bury(tombstones_of_sides(key, version, sides))
     draft.bury(tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies)
     return version, copies
 
