@@ -120,7 +120,7 @@ def _draft(
     if missing:
         raise missing_chunks_error(plan.path, missing)
     references = ReferenceList(made.__setitem__)
-    total = crowd = 0
+    total = excess = 0
     for name in plan.chunks:
         size = sizes[name]
         if not size:
@@ -128,8 +128,8 @@ def _draft(
         total += size
         # `core.chunks.manifest` limits the number of chunks in any consecutive run. This is the
         # largest excess of a run that ends here. A run with a negative excess is dropped.
-        crowd = max(crowd, 0) + DENSITY - size
-        if crowd > SLACK * DENSITY:
+        excess = max(excess, 0) + DENSITY - size
+        if excess > SLACK * DENSITY:
             raise refusal(plan.path, "it is cut into more chunks than any file needs")
         references.add(name, size)
     if plan.size not in (None, total):
@@ -150,17 +150,17 @@ def _content(
 ) -> Content:
     """Return the content of a file; read its bytes if the hash is not known yet."""
     depth, refs, size = draft
-    said = plan.content_hash
+    claimed_hash = plan.content_hash
     found = _recognized(plan, draft, known)
     if found is None:
-        found = Content(said or b"", size, depth, refs)
+        found = Content(claimed_hash or b"", size, depth, refs)
         try:
-            if said is not None and reader.adds_up(found):
+            if claimed_hash is not None and reader.adds_up(found):
                 return found
             found = Content(reader.hash_of(found), size, depth, refs)
         except LostChunkError as error:
             raise missing_chunks_error(plan.path, sorted(error.chunks)) from error
-    if said not in (None, found.hash):
+    if claimed_hash not in (None, found.hash):
         raise refusal(plan.path, "the chunks do not add up to the content_hash")
     return found
 
