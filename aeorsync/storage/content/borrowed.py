@@ -143,9 +143,9 @@ class BorrowedChunks:
                 if chunk.id not in self._unread and chunk.id not in self._read:
                     self._unread[chunk.id] = chunk
                     self._size += len(chunk.data)
-            for shelf in (self._read, self._unread):
-                while shelf and self._size > MAX_BORROWED:
-                    self._drop(next(iter(shelf)))
+            for cache in (self._read, self._unread):
+                while cache and self._size > MAX_BORROWED:
+                    self._drop(next(iter(cache)))
 
     def _drop(self, name: bytes) -> None:
         chunk = self._take(name)
@@ -160,10 +160,10 @@ class BorrowedChunks:
         """Record that chunks are damaged or lost, and drop damaged borrowed chunks."""
         with self._lock:
             found = [self._unread.get(name) or self._read.get(name) for name in ids]
-            lent = {chunk.id: chunk for chunk in found if chunk is not None}
+            borrowed = {chunk.id: chunk for chunk in found if chunk is not None}
             # A chunk that was missing may have arrived meanwhile.
-            for name in [name for name, chunk in lent.items() if not is_sound(chunk)]:
+            for name in [name for name, chunk in borrowed.items() if not is_sound(chunk)]:
                 self._drop(name)
                 self._damaged.append(name)
-        if rest := [name for name in ids if name not in lent]:
+        if rest := [name for name in ids if name not in borrowed]:
             self._store.quarantine(rest)
