@@ -55,12 +55,12 @@ class Movable(Store, Protocol):
 
 def refuse_moved(store: Store) -> None:
     """Reject a store whose data was moved away or has not fully arrived."""
-    place = GONE.read(store)
-    if place is not None:
-        raise CorruptError(f"the data of this node was moved to {place}; start it there")
-    place = ARRIVING.read(store)
-    if place is not None:
+    location = GONE.read(store)
+    if location is not None:
+        raise CorruptError(f"the data of this node was moved to {location}; start it there")
+    location = ARRIVING.read(store)
+    if location is not None:
         raise CorruptError(
-            f"not all data of this node has arrived here from {place}: run the same aeorsync "
+            f"not all data of this node has arrived here from {location}: run the same aeorsync "
             "move again to finish the move"
         )
