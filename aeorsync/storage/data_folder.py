@@ -188,9 +188,9 @@ class DataFolder:
         if database.exists() and database.stat().st_size:
             return
         with suppress(FileNotFoundError):
-            place = (self.path / _MOVED).read_text("utf-8")
+            location = (self.path / _MOVED).read_text("utf-8")
             raise _unusable(
-                f"the data that was in {self.path} has been moved to {place}; start the node"
+                f"the data that was in {self.path} has been moved to {location}; start the node"
                 " there, and name another folder by -D"
             )
         if any(pack.stat().st_size > len(MAGIC) for pack in packs.glob("*.pack")):
