@@ -97,10 +97,10 @@ class Repository(PlainRepository):
 
         If the policy is lost, return the maximum that a policy can specify.
         """
-        said = self.policies.at(path).keep_versions
+        from_policy = self.policies.at(path).keep_versions
         if self.policies.is_lost(path):
             return MAX_KEEP_S
-        return self._keep_versions_s if said is None else said
+        return self._keep_versions_s if from_policy is None else from_policy
 
     # Maintenance
 
