@@ -168,7 +168,7 @@ class Client:
             return
         displaced, unread = self._displaced(source.path), source.unread[:MAX_OPEN_VERSIONS]
         if unread:
-            draft.bury(tombstone_of(to_key(source.path), one) for one in unread)
+            draft.write_tombstones(tombstone_of(to_key(source.path), one) for one in unread)
             moved_to = b"" if to is None else self._file(to)
             displaced = Displaced(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._known(source.read)

@@ -80,7 +80,7 @@ def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vecto
     if not had_seen or not stays or stays[0].deleted:
         return False
     kept = keep_rest(draft, path, entry, stays, base)
-    draft.bury([tombstone_of_name(to_key(path), kept, stays[0])])
+    draft.write_tombstones([tombstone_of_name(to_key(path), kept, stays[0])])
     return True
 
 

@@ -138,8 +138,8 @@ def keep_both(
     key, version = to_key(path), draft.write(path, state)
     if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
-        draft.bury(tombstones_of_sides(key, version, sides))
-    draft.bury(tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies)
+        draft.write_tombstones(tombstones_of_sides(key, version, sides))
+    draft.write_tombstones(tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies)
     return version, copies
 
 
@@ -225,7 +225,7 @@ def undo(
     if heir is None:
         raise ConflictError(f"{path} was changed since then; nothing was changed")
     if not heir.deleted and not any(is_same_state(heir, side) for side in settlement.sides):
-        draft.bury([tombstone_of(key, heir)])
+        draft.write_tombstones([tombstone_of(key, heir)])
     _make_parent(draft, path)
     context = Entry((heir,)).context
     sides = sorted(settlement.sides, key=lambda side: side.rank)

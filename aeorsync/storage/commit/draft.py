@@ -352,7 +352,7 @@ class Draft:
         self.told.add(key)
         return True
 
-    def bury(self, tombstones: Iterable[Tombstone]) -> None:
+    def write_tombstones(self, tombstones: Iterable[Tombstone]) -> None:
         """Write system tombstones at the keys that have no entry yet."""
         for record_key, state in tombstones:
             if record_key is not None and self.entry(record_key) is None:
@@ -374,7 +374,7 @@ class Draft:
         """Replace an entry, after storing the records needed to undo the replacement."""
         # The records go first in the feed, so peers receive them before the resolved conflict.
         if before is not None:
-            self.bury(tombstones_of(key, before, after))
+            self.write_tombstones(tombstones_of(key, before, after))
         self._set(key, after, via)
 
     def forget(self, key: bytes, entry: Entry) -> bool:

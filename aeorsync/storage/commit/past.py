@@ -281,7 +281,7 @@ class Bases:
             known = _common_base(after)
             base = self._replaced.get((key, known)) if known else None
             if base and visible_versions(after).losers and self._touch([base.content]):
-                draft.bury([tombstone_of(key, base)])
+                draft.write_tombstones([tombstone_of(key, base)])
 
     def _remember(self, key: bytes, version: Version) -> None:
         record_key = (key, version.content.hash)

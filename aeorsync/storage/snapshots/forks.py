@@ -184,7 +184,7 @@ class ForkDraft(Draft):
                 # The copy keeps the stamp and node, which `promote` uses to recognize it.
                 self._draft.write(target, state_of(version), own.context if own else (), version)
 
-    def bury(self, tombstones: Iterable[Tombstone]) -> None:
+    def write_tombstones(self, tombstones: Iterable[Tombstone]) -> None:
         """Do nothing: a fork does not track former version names, so it cannot delete by them."""
 
     def may_collide(self, path: TreePath) -> None:
