@@ -110,7 +110,7 @@ def _write_record(draft: Draft, move: Move, path: TreePath, name: bytes, other: 
             created=move.source_created,
             mtime=move.target_created * move_records.NS_PER_MS,
         )
-        draft.set_aside(key, state)
+        draft.write_leading_tombstone(key, state)
 
 
 def _last(draft: Draft, path: TreePath) -> Version | None:

@@ -34,7 +34,7 @@ def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
     for directory, first, last in _ranges(deletions):
         tombstone_key = range_records.record_key(_KIND, directory, last)
         if len(tombstone_key) < MAX_PATH:
-            draft.set_aside(tombstone_key, range_records.record_state(first))
+            draft.write_leading_tombstone(tombstone_key, range_records.record_state(first))
 
 
 def is_record(key: bytes) -> bool:

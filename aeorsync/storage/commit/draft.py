@@ -63,7 +63,7 @@ class DetachedEdits(msgspec.Struct, frozen=True):
     asked: set[bytes]  # the keys that the operation read
     walked: set[bytes]  # the keys whose subtrees it read or checked for entries
     merged: set[bytes]  # the keys that may now be both a file and a folder
-    aside: list[bytes]  # see `Draft.set_aside`
+    aside: list[bytes]  # see `Draft.write_leading_tombstone`
     node: int
     stamp: int  # the latest stamp that it issued
     ended: tuple[Dot, ...]  # the last dots of its incarnations
@@ -358,7 +358,7 @@ class Draft:
             if record_key is not None and self.entry(record_key) is None:
                 self._set(record_key, Entry((self._mint(state, ()),)), via=0)
 
-    def set_aside(self, place: bytes, state: State) -> None:
+    def write_leading_tombstone(self, place: bytes, state: State) -> None:
         """Write a system tombstone that precedes the operation's edits in the feed.
 
         Because of this order, a peer's tombstone may already exist here without its edit. An

@@ -154,7 +154,7 @@ def keep(draft: Draft, key: bytes, version: Version) -> None:
     """Retain a version that the current operation replaces, however briefly it existed."""
     record_key = replaced_version_key(key, version)
     if record_key is not None and not draft.is_edited(record_key):
-        draft.set_aside(record_key, state_of(version, deleted=True, author=version.author))
+        draft.write_leading_tombstone(record_key, state_of(version, deleted=True, author=version.author))
 
 
 def _is_seen(draft: Draft, version: Version) -> bool:

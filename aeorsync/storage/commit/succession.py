@@ -96,7 +96,7 @@ class ArrivalRecorder:
 
     def _write(self, versions: list[NewVersion]) -> None:
         for tombstone_key, state in records_of(versions):
-            self._draft.set_aside(tombstone_key, state)
+            self._draft.write_leading_tombstone(tombstone_key, state)
 
     def _written_ms(self, version: Version) -> int:
         """Return the write time of a new version, which may reuse an earlier stamp."""
