@@ -468,7 +468,7 @@ class Draft:
         self.owns_incarnation = True
         self.begin(author)
 
-    def edits_apart(self) -> DetachedEdits:
+    def detached_edits(self) -> DetachedEdits:
         """Return the edits of the operation that `begin_apart` started."""
         marks = ConflictMarks(self)
         built = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())

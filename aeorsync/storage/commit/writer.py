@@ -224,7 +224,7 @@ class Writer:
             try:
                 value = run(draft)
                 keep_replaced(draft, self._keeps_versions_s)
-                apart: DetachedEdits | None = draft.edits_apart()
+                apart: DetachedEdits | None = draft.detached_edits()
             except AeorError:
                 self._free.append(draft.last_dot)
                 return run
