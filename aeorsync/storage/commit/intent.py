@@ -52,7 +52,7 @@ class KeptAnswer(NamedTuple):
     # Returns whether a response stored under this name is still valid.
     holds: Callable[[bytes], bool]
 
-    def refuse_repeat(self, kept: Mapping[bytes, bytes]) -> None:
+    def reject_duplicate(self, kept: Mapping[bytes, bytes]) -> None:
         """Reject a request that another process has executed since the response was looked up.
 
         Raises `StaleError` if ``kept`` contains the response. A retry then receives that response.

@@ -431,7 +431,7 @@ class Writer:
         draft.begin(by.author)
         try:
             if by.answer is not None:
-                by.answer.refuse_repeat(before)
+                by.answer.reject_duplicate(before)
             value = operation.run(draft)
             by.check(draft)
             self.sweep_guard.check(draft)
