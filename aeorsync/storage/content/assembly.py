@@ -155,7 +155,7 @@ def _content(
     if found is None:
         found = Content(claimed_hash or b"", size, depth, refs)
         try:
-            if claimed_hash is not None and reader.adds_up(found):
+            if claimed_hash is not None and reader.matches_content_hash(found):
                 return found
             found = Content(reader.hash_of(found), size, depth, refs)
         except LostChunkError as error:

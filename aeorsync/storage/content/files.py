@@ -223,7 +223,7 @@ class FileReader:
         Raises `CorruptError` if they differ, or a chunk is missing or damaged.
         """
         # `hash_of` checks each chunk, so it finds and quarantines the damaged one.
-        if not self.adds_up(content) and self.hash_of(content) != content.hash:
+        if not self.matches_content_hash(content) and self.hash_of(content) != content.hash:
             raise CorruptError("the chunks of a file do not add up to its content hash")
 
     def hash_of(self, content: Content) -> bytes:
@@ -247,7 +247,7 @@ class FileReader:
                     found[chunk.id] = content_hash(unpack(chunk))
         return found
 
-    def adds_up(self, content: Content) -> bool:
+    def matches_content_hash(self, content: Content) -> bool:
         """Whether the stored chunks of a file have its content hash.
 
         Chunks are not checked against their ids. The content hash covers every byte, so if it
