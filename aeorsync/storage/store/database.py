@@ -140,7 +140,7 @@ class Database:
         """This thread's reading connection."""
         connection: sqlite3.Connection | None = getattr(self._per_thread, "connection", None)
         if connection is None:
-            self.require_there()
+            self.require_same_file()
             connection = self._connect()
             connection.execute("PRAGMA query_only=ON")
             connection.execute(f"PRAGMA cache_size=-{_READER_KIB}")
@@ -149,7 +149,7 @@ class Database:
                 self._readers.append(connection)
         return connection
 
-    def require_there(self) -> None:
+    def require_same_file(self) -> None:
         """Check that the open file is still at its path, since writes would otherwise be lost.
 
         Raises `UnavailableError` if the file was moved, removed or replaced, or if its disk is
@@ -171,7 +171,7 @@ class Database:
         try:
             return self.reader.execute(query, values).fetchall()
         except sqlite3.Error as error:
-            self.require_there()  # SQLite reports a failing disk as corruption
+            self.require_same_file()  # SQLite reports a failing disk as corruption
             raise _convert_error(error, "read the database") from error
 
     def typed(
@@ -192,7 +192,7 @@ class Database:
         Readers see no change in either case.
         """
         with self.write_lock:
-            self.require_there()
+            self.require_same_file()
             try:
                 self.writer.execute("BEGIN IMMEDIATE")
                 yield self.writer
@@ -201,7 +201,7 @@ class Database:
                 if self.writer.in_transaction:
                     self.writer.execute("ROLLBACK")
                 if isinstance(error, sqlite3.Error):
-                    self.require_there()
+                    self.require_same_file()
                     raise _convert_error(error) from error
                 raise
 
