@@ -217,7 +217,7 @@ class Database:
             return not is_busy and pages == copied
         return False
 
-    def empty_log(self) -> None:
+    def truncate_log(self) -> None:
         """Checkpoint and truncate the write-ahead log, so that it retains no removed rows.
 
         Raises `UnavailableError` if a reader blocks the checkpoint for too long or a write fails.

@@ -305,7 +305,7 @@ class EmbeddedStore(Records):
             sealed = self._packs.sealed() - self._pending.packs - self._spared_packs()
         done = compaction.run(sealed, garbage, goes_on)
         if not garbage:
-            self._database.empty_log()
+            self._database.truncate_log()
         return done
 
     @may_use_reserve
