@@ -290,7 +290,7 @@ def _load_keys(
         folder.save_signing_key(theirs)
     if keys is not None:
         if keys.new_root_key is not None:
-            folder.keep_unshown(keys.new_root_key)
+            folder.save_unshown_key(keys.new_root_key)
         key = keys.begin(repository)
         accounts = Accounts(repository, (keys.identity.root_key,))
         return Data(
@@ -304,7 +304,7 @@ def _load_keys(
         has_cluster = not granted.is_foreign
     if settings.auth == AuthMode.SELF and not has_cluster and not accounts.has_keys():
         text, record = new_root_key(SystemClock().now_ms())
-        folder.keep_unshown(text)
+        folder.save_unshown_key(text)
         accounts.save(record).result()
     return Data(
         repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys

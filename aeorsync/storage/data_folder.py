@@ -102,7 +102,7 @@ class DataFolder:
         except (OSError, ValueError):
             return None
 
-    def keep_unshown(self, key: str) -> None:
+    def save_unshown_key(self, key: str) -> None:
         """Save a new root key until it is displayed, in case startup fails before then."""
         try:
             write_once(self.path / _UNSHOWN, f"{key}\n".encode(), mode=0o600)
