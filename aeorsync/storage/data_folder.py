@@ -167,14 +167,14 @@ class DataFolder:
             if self.is_new:
                 self._check_whole()
                 if (self.path / "ledger.sqlite3").exists():
-                    raise self.is_elsewhere()
+                    raise self.shared_store_error()
                 raise _unusable(
                     f"no node has its data in {self.path}; nothing was changed. Name the folder"
                     " that the node was started with: -D FOLDER"
                 )
         self.check()
 
-    def is_elsewhere(self) -> StartupError:
+    def shared_store_error(self) -> StartupError:
         """Return the error for a command that needs the data, which is in a shared store."""
         return _unusable(
             "the data of this node is in PostgreSQL and S3, not in a folder: ask the running node"

@@ -115,7 +115,7 @@ def _opened(data: str | None, *, importing: bool = False) -> Iterator[Repository
     settings = load({"data": data})
     folder = DataFolder(settings.data)
     if settings.shared is not None and folder.is_new:
-        raise folder.is_elsewhere()
+        raise folder.shared_store_error()
     if importing:
         folder.check()
     else:
