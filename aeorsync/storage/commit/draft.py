@@ -37,7 +37,7 @@ from aeorsync.storage.tree.views import NodeCache, View, below, is_system_key, i
 MAX_OPEN_VERSIONS = 64
 """Maximum concurrent versions that clients may write to a path before resolving them."""
 
-_FEW = 32
+_MAX_SINGLE_INSERTS = 32
 """Up to this many new keys are inserted one by one. With more, the whole list is sorted."""
 _MAX_READ = 20_000
 """Maximum number of the view's entries that a draft caches."""
@@ -236,7 +236,7 @@ class Draft:
     def _order(self) -> list[bytes]:
         """The keys edited so far, also by undone operations, sorted."""
         fresh, self._unsorted = self._unsorted, []
-        if len(fresh) > _FEW:
+        if len(fresh) > _MAX_SINGLE_INSERTS:
             self._sorted += fresh
             self._sorted.sort()
         else:
