@@ -28,7 +28,7 @@ from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core.kept_answers import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import bridge, randomness
-from aeorsync.storage.commit.intent import Intent, KeptAnswer
+from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, ID_HEADER, REPEAT_HEADER
 
 T = TypeVar("T")
@@ -131,7 +131,7 @@ class IdempotentRequest:
         if self._digest:
             self._node.underway.leave(self._key.name)
 
-    def response_to_commit(self, reply: Callable[[T], Response]) -> KeptAnswer | None:
+    def response_to_commit(self, reply: Callable[[T], Response]) -> StoredResponse | None:
         """Return the response to store in the commit, or None if there is no idempotency key.
 
         ``reply`` builds the response from the result of the operation, in the writer thread.
@@ -144,7 +144,7 @@ class IdempotentRequest:
             self._is_kept = True
             return sealed
 
-        return KeptAnswer(self._key.name, record, self._holds)
+        return StoredResponse(self._key.name, record, self._holds)
 
     async def store_response(self, response: Response) -> None:
         """Store the response after the operation, unless the commit already stored it.
@@ -153,7 +153,7 @@ class IdempotentRequest:
         """
         if self._digest and not self._is_kept:
             record = await bridge.run(self._record, response)
-            kept = KeptAnswer(self._key.name, lambda _: record, self._holds)
+            kept = StoredResponse(self._key.name, lambda _: record, self._holds)
             keeping = self._node.repository.commit(lambda _: None, Intent(answer=kept))
             with suppress(AeorError):
                 await bridge.await_result(keeping)

@@ -14,7 +14,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core.kept_answers import NONCE_SIZE, Answer, ResponseKey
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import KeptAnswer
+from aeorsync.storage.commit.intent import StoredResponse
 
 T = TypeVar("T")
 
@@ -48,7 +48,7 @@ class Steps(Generic[T]):
             answer = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
             return key.seal(answer, randomness.token_bytes(NONCE_SIZE))
 
-        kept = KeptAnswer(key.name, record, lambda old: key.open(old, now_ms) is not None)
+        kept = StoredResponse(key.name, record, lambda old: key.open(old, now_ms) is not None)
         return call.node.tree.commit(operation, msgspec.structs.replace(call.intent, answer=kept))
 
     def replay(self, label: str) -> "Future[T]":

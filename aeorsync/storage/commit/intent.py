@@ -40,7 +40,7 @@ class Witness(Protocol):
         """Receive notice that operations have ended and are durable up to change ``seq``."""
 
 
-class KeptAnswer(NamedTuple):
+class StoredResponse(NamedTuple):
     """The response to a request, committed together with the request's change.
 
     If the node is killed before it responds, the client retries and receives the stored response.
@@ -68,7 +68,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     author: int = NOBODY  # see `core.dots`
     refusal: Refusal = allow_all  # returns why the author may not change a file
     witness: Witness | None = None  # observes the change and may reject it before the commit
-    answer: KeptAnswer | None = None  # stored in the same commit
+    answer: StoredResponse | None = None  # stored in the same commit
     # Returns whether `refusal` currently treats all files alike, so that one check suffices.
     is_alike: Callable[[], bool] | None = None
 

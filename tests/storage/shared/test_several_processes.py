@@ -9,7 +9,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StaleError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import Intent, KeptAnswer
+from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import database
 from tests.storage.shared.places import Place
@@ -95,7 +95,7 @@ def test_files_that_are_written_at_once_ask_the_database_nothing_each(place: Pla
 
 def test_requests_with_ids_that_wait_for_the_turn_are_looked_up_at_once(place: Place) -> None:
     def request(number: int) -> Future:
-        kept = KeptAnswer(b"%d" % number * 16, lambda _: b"done", lambda _: True)
+        kept = StoredResponse(b"%d" % number * 16, lambda _: b"done", lambda _: True)
         return process.commit(lambda _: None, Intent(answer=kept))
 
     process = place.process()
