@@ -26,7 +26,7 @@ def allow_all(_: TreePath) -> None:
     """Allow changes to every file."""
 
 
-class Witness(Protocol):
+class ChangeObserver(Protocol):
     """Observes the changes of one request. Called by the writer thread."""
 
     def check(self, draft: Draft) -> None:
@@ -67,7 +67,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
 
     author: int = NOBODY  # see `core.dots`
     refusal: Refusal = allow_all  # returns why the author may not change a file
-    witness: Witness | None = None  # observes the change and may reject it before the commit
+    witness: ChangeObserver | None = None  # observes the change and may reject it before the commit
     answer: StoredResponse | None = None  # stored in the same commit
     # Returns whether `refusal` currently treats all files alike, so that one check suffices.
     is_alike: Callable[[], bool] | None = None
