@@ -25,7 +25,7 @@ A program that writes continuously would leave thousands of versions. Once a pat
 a second are therefore not retained. The first versions of such a burst remain, and so does the
 last one.
 
-The common base of conflicting versions is also retained, so that a user can merge them (`Bases`).
+The common base of conflicting versions is also retained, so that a user can merge them (`ConflictBases`).
 """
 
 import re
@@ -253,7 +253,7 @@ def dot_in_name(name: bytes) -> Dot | None:
     return int(incarnation, 16), int(n, 16)
 
 
-class Bases:
+class ConflictBases:
     """Recently replaced files, as candidate conflict bases. Used only by the writer thread.
 
     A version identifies its base only by content hash, and the base is replaced before any

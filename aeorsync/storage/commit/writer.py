@@ -31,7 +31,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.draft import DetachedEdits, Draft
 from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.intent import OURS, Intent
-from aeorsync.storage.commit.past import Bases, keep_replaced
+from aeorsync.storage.commit.past import ConflictBases, keep_replaced
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.borrowed import Keeping
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
@@ -150,7 +150,7 @@ class Writer:
         self._cache = cache
         self._wall = wall
         self.sweep_guard = SweepGuard(store, placement)
-        self._bases = Bases(self.sweep_guard.touch)
+        self._bases = ConflictBases(self.sweep_guard.touch)
         self._keeps_versions_s = keeps_versions_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
         self._free: list[Dot] = []  # see `Draft.free`
