@@ -69,7 +69,7 @@ class _Operation(msgspec.Struct, frozen=True):
     by: Intent
 
 
-class KnowledgeBook:
+class KnowledgeTracker:
     """Tracks the versions known to this node (`core.replication.knowledge`).
 
     Blocking and thread-safe.
@@ -146,7 +146,7 @@ class Writer:
         keeps_versions_s: Callable[[TreePath], int],
     ) -> None:
         self._store = store
-        self.knowledge = KnowledgeBook(store)
+        self.knowledge = KnowledgeTracker(store)
         self._cache = cache
         self._wall = wall
         self.sweep_guard = SweepGuard(store, placement)
