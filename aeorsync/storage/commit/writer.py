@@ -3,7 +3,7 @@
 1. Callers queue operations and get a future for each.
 2. If several processes share the store, the writer thread acquires the write lock and notifies the
    listeners of the other processes' commits.
-3. The thread takes all queued operations (at most `_GROUP`) and runs each on one shared draft. An
+3. The thread takes all queued operations (at most `_MAX_GROUP_SIZE`) and runs each on one shared draft. An
    operation that raises leaves no edits, and only its own future fails.
 4. The thread commits the draft once, calls the listeners, then resolves the futures.
 
@@ -42,7 +42,7 @@ from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 T = TypeVar("T")
 Follower: TypeAlias = Callable[[list[Change]], None]
 
-_GROUP = 512
+_MAX_GROUP_SIZE = 512
 """Maximum number of operations in one commit."""
 _PAGE = 10_000
 """Maximum number of changes by other processes passed to listeners at a time."""
@@ -298,7 +298,7 @@ class Writer:
         """Return the operations of the next commit."""
         group: list[_Operation] = []
         with suppress(queue.Empty):
-            while len(group) < _GROUP:
+            while len(group) < _MAX_GROUP_SIZE:
                 operation, self._next = self._next or self._queue.get_nowait(), None
                 if operation is None:
                     self._queue.put(None)  # for `_serve`
