@@ -64,7 +64,7 @@ from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome,
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.assembly import Known, Plan, Taken
+from aeorsync.storage.content.assembly import KnownHashes, Plan, Taken
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head, StoredChunk
 from aeorsync.storage.tree.views import is_system_key
@@ -337,7 +337,7 @@ def to_batch(
         path for (path, base), plan in zip(targets, plans, strict=True) if base and plan.chunks
     ]
     old = _old_contents(node.repository, [*(change.path for change in deletes), *changed])
-    contents = node.repository.compose(plans, Known(chunks.hashes, old, denied))
+    contents = node.repository.compose(plans, KnownHashes(chunks.hashes, old, denied))
     kinds = _media_types(node.repository, plans, chunks)
     files = [
         Put(path, _state(file, content, kind), base)

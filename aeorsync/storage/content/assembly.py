@@ -49,7 +49,7 @@ class Plan(msgspec.Struct, frozen=True, gc=False):
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class KnownHashes:
     """Hashes that are known already, so that no bytes are read for them."""
 
     # Content hash of a file that has just this one chunk, by the id of the chunk.
@@ -60,7 +60,7 @@ class Known:
     denied: Collection[bytes] = frozenset()
 
 
-def compose(store: Store, plans: Sequence[Plan], known: Known) -> list[Content]:
+def compose(store: Store, plans: Sequence[Plan], known: KnownHashes) -> list[Content]:
     """Assemble files from stored chunks and return their contents. Blocking.
 
     Raises `BadRequestError` if chunks are missing or damaged, or if a claim of the client is
@@ -88,7 +88,7 @@ def _of_one_chunk(
 
 
 def _compose(
-    store: Store, plans: Sequence[Plan], sizes: Mapping[bytes, int], known: Known
+    store: Store, plans: Sequence[Plan], sizes: Mapping[bytes, int], known: KnownHashes
 ) -> list[Content]:
     made: dict[bytes, bytes] = {}
     drafts = [_draft(plan, sizes, made) for plan in plans]
@@ -146,7 +146,7 @@ def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
 
 
 def _content(
-    reader: FileReader, plan: Plan, draft: tuple[int, bytes, int], known: Known
+    reader: FileReader, plan: Plan, draft: tuple[int, bytes, int], known: KnownHashes
 ) -> Content:
     """Return the content of a file; read its bytes if the hash is not known yet."""
     depth, refs, size = draft
@@ -165,7 +165,7 @@ def _content(
     return found
 
 
-def _recognized(plan: Plan, draft: tuple[int, bytes, int], known: Known) -> Content | None:
+def _recognized(plan: Plan, draft: tuple[int, bytes, int], known: KnownHashes) -> Content | None:
     """Return the content of a file whose hash is known without reading it, or None."""
     depth, refs, size = draft
     if not refs:
