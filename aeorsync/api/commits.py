@@ -64,7 +64,7 @@ from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome,
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.assembly import KnownHashes, Plan, Taken
+from aeorsync.storage.content.assembly import KnownHashes, FilePlan, Taken
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head, StoredChunk
 from aeorsync.storage.tree.views import is_system_key
@@ -188,7 +188,7 @@ class CommitChunks:
     The metadata is computed as the chunks arrive, so that they need not be read again.
     """
 
-    plans: list[Plan] = field(default_factory=list)
+    plans: list[FilePlan] = field(default_factory=list)
     # The media type of each file, as declared or by its name. None if it depends on the content.
     stated: list[str | None] = field(default_factory=list)
     whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
@@ -469,11 +469,11 @@ def _listed(file: CommitFile) -> list[bytes]:
     return [parse_hash(text) for text in listed] if listed else parse_ids(file.chunk_ids)
 
 
-def _plan(file: CommitFile) -> Plan:
+def _plan(file: CommitFile) -> FilePlan:
     if file.path.endswith("/"):
         raise BadRequestError("a path that ends in a slash is a folder")
     whole = None if file.content_hash is None else parse_hash(file.content_hash)
-    return Plan(file.path, _listed(file), whole, file.size)
+    return FilePlan(file.path, _listed(file), whole, file.size)
 
 
 def _old_contents(
@@ -497,7 +497,7 @@ def _old_contents(
     return found
 
 
-def _media_types(repository: Repository, plans: Sequence[Plan], chunks: CommitChunks) -> list[str]:
+def _media_types(repository: Repository, plans: Sequence[FilePlan], chunks: CommitChunks) -> list[str]:
     """Return the media type to store with each file."""
     detected, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
     for at in range(0, len(unseen), _HEADS):

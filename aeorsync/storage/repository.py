@@ -19,7 +19,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
-from aeorsync.storage.content.assembly import KnownHashes, Plan, Taken, compose
+from aeorsync.storage.content.assembly import KnownHashes, FilePlan, Taken, compose
 from aeorsync.storage.content.files import LostChunks, lacking, store_chunks
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.placement import Placement
@@ -200,7 +200,7 @@ class Repository(PlainRepository):
         take = self._space_checker(is_ours=is_ours)
         return Taken(plain, store_chunks(self._store, chunks, take, compresses=compresses))
 
-    def compose(self, plans: Sequence[Plan], known: KnownHashes) -> list[Content]:
+    def compose(self, plans: Sequence[FilePlan], known: KnownHashes) -> list[Content]:
         """Assemble files from stored chunks; see `storage.content.assembly`.
 
         Raises `BadRequestError` if a file cannot be assembled. The error's ``path`` names the

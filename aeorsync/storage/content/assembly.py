@@ -39,7 +39,7 @@ class Taken:
     created: int  # number of chunks that the store did not hold before
 
 
-class Plan(msgspec.Struct, frozen=True, gc=False):
+class FilePlan(msgspec.Struct, frozen=True, gc=False):
     """A file to assemble from chunks."""
 
     path: str  # path of the file, for errors
@@ -60,7 +60,7 @@ class KnownHashes:
     denied: Collection[bytes] = frozenset()
 
 
-def compose(store: Store, plans: Sequence[Plan], known: KnownHashes) -> list[Content]:
+def compose(store: Store, plans: Sequence[FilePlan], known: KnownHashes) -> list[Content]:
     """Assemble files from stored chunks and return their contents. Blocking.
 
     Raises `BadRequestError` if chunks are missing or damaged, or if a claim of the client is
@@ -75,7 +75,7 @@ def compose(store: Store, plans: Sequence[Plan], known: KnownHashes) -> list[Con
 
 
 def _of_one_chunk(
-    plan: Plan, sizes: Mapping[bytes, int], singles: Mapping[bytes, bytes]
+    plan: FilePlan, sizes: Mapping[bytes, int], singles: Mapping[bytes, bytes]
 ) -> Content | None:
     """Return the content of a single-chunk file whose hash is known, or None otherwise."""
     name = plan.chunks[0] if len(plan.chunks) == 1 else b""
@@ -88,7 +88,7 @@ def _of_one_chunk(
 
 
 def _compose(
-    store: Store, plans: Sequence[Plan], sizes: Mapping[bytes, int], known: KnownHashes
+    store: Store, plans: Sequence[FilePlan], sizes: Mapping[bytes, int], known: KnownHashes
 ) -> list[Content]:
     made: dict[bytes, bytes] = {}
     drafts = [_draft(plan, sizes, made) for plan in plans]
@@ -113,7 +113,7 @@ def refusal(path: str, text: str, **details: object) -> BadRequestError:
 
 
 def _draft(
-    plan: Plan, sizes: Mapping[bytes, int], made: dict[bytes, bytes]
+    plan: FilePlan, sizes: Mapping[bytes, int], made: dict[bytes, bytes]
 ) -> tuple[int, bytes, int]:
     """Return depth, references and size of a file; add the pieces of its manifest to ``made``."""
     missing = [name for name in dict.fromkeys(plan.chunks) if name not in sizes]
@@ -146,7 +146,7 @@ def missing_chunks_error(path: str, names: Sequence[bytes]) -> BadRequestError:
 
 
 def _content(
-    reader: FileReader, plan: Plan, draft: tuple[int, bytes, int], known: KnownHashes
+    reader: FileReader, plan: FilePlan, draft: tuple[int, bytes, int], known: KnownHashes
 ) -> Content:
     """Return the content of a file; read its bytes if the hash is not known yet."""
     depth, refs, size = draft
@@ -165,7 +165,7 @@ def _content(
     return found
 
 
-def _recognized(plan: Plan, draft: tuple[int, bytes, int], known: KnownHashes) -> Content | None:
+def _recognized(plan: FilePlan, draft: tuple[int, bytes, int], known: KnownHashes) -> Content | None:
     """Return the content of a file whose hash is known without reading it, or None."""
     depth, refs, size = draft
     if not refs:
