@@ -11,7 +11,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.writer import Writer
-from aeorsync.storage.content.borrowed import BorrowedChunks, Keeping
+from aeorsync.storage.content.borrowed import BorrowedChunks, ContentPlacement
 from aeorsync.storage.content.files import FileReader, Upload
 from aeorsync.storage.identities import database_id
 from aeorsync.storage.store.base import Change, Head, Store
@@ -26,7 +26,7 @@ class PlainRepository:
         self,
         store: Store,
         wall: WallClock,
-        placement: Callable[[], Keeping],
+        placement: Callable[[], ContentPlacement],
         keeps_versions_s: Callable[[TreePath], int],
     ) -> None:
         """Open the repository in a store.

@@ -32,7 +32,7 @@ from aeorsync.core.versions import Content, Entry, Kind
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import is_history_key
-from aeorsync.storage.content.borrowed import Keeping
+from aeorsync.storage.content.borrowed import ContentPlacement
 from aeorsync.storage.content.files import FileReader, PeekingSource, lacking
 from aeorsync.storage.store.base import Store
 
@@ -46,7 +46,7 @@ class SweepGuard:
     Any thread may call `prove`. Only the writer thread may call the other methods.
     """
 
-    def __init__(self, store: Store, placement: Callable[[], Keeping]) -> None:
+    def __init__(self, store: Store, placement: Callable[[], ContentPlacement]) -> None:
         self._store = store
         self._placement = placement
         self._was_limited = False

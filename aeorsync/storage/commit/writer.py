@@ -33,7 +33,7 @@ from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.commit.past import ConflictBases, keep_replaced
 from aeorsync.storage.commit.sweep_guard import SweepGuard
-from aeorsync.storage.content.borrowed import Keeping
+from aeorsync.storage.content.borrowed import ContentPlacement
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
 from aeorsync.storage.store.notes import Note, Notes, packed
 from aeorsync.storage.tree.snapshot_records import DAV_READS
@@ -142,7 +142,7 @@ class Writer:
         store: Store,
         cache: NodeCache,
         wall: WallClock,
-        placement: Callable[[], Keeping],
+        placement: Callable[[], ContentPlacement],
         keeps_versions_s: Callable[[TreePath], int],
     ) -> None:
         self._store = store

@@ -20,7 +20,7 @@ MAX_BORROWED: Final = 96 << 20
 _MAX_DAMAGED: Final = 1000
 
 
-class Keeping(Protocol):
+class ContentPlacement(Protocol):
     """Determines which content belongs on this node. See `storage.records.placement`."""
 
     @property

@@ -20,7 +20,7 @@ from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.tree.nodes import EMPTY, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
-from aeorsync.storage.content.borrowed import Keeping, KeepsAll
+from aeorsync.storage.content.borrowed import ContentPlacement, KeepsAll
 from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
 from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.store.base import LOST, Store
@@ -46,7 +46,7 @@ class Marking:
         deleted_since: int = 0,
         replaced_since: int = 0,
         protected: Container[bytes] = (),
-        placement: Keeping = ALL,
+        placement: ContentPlacement = ALL,
         released: ReleasedFiles = NOTHING,
         is_fine: bool = False,
     ) -> None:
