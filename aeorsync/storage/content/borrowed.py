@@ -56,7 +56,7 @@ class ContentPlacement(Protocol):
         """Durably record that content that belongs on this node is missing."""
 
 
-class KeepsAll:
+class FullPlacement:
     """The placement in which all content belongs on this node."""
 
     is_limited = False

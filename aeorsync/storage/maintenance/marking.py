@@ -20,14 +20,14 @@ from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.tree.nodes import EMPTY, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
-from aeorsync.storage.content.borrowed import ContentPlacement, KeepsAll
+from aeorsync.storage.content.borrowed import ContentPlacement, FullPlacement
 from aeorsync.storage.content.files import FileReader, LostChunkError, PeekingSource
 from aeorsync.storage.maintenance.released import NOTHING, ReleasedFiles
 from aeorsync.storage.store.base import LOST, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, key_of_path
 from aeorsync.storage.tree.views import checked
 
-ALL: Final = KeepsAll()
+ALL: Final = FullPlacement()
 _BITS_PER_ID = 16
 _MIN_BITS = 1 << 16
 _unpack_4_words = struct.Struct(">4Q").unpack
