@@ -32,7 +32,7 @@ _KEY_BYTES = 90
 SYSTEM_KEY = to_key(SYSTEM)
 _SYSTEM_END = SYSTEM_KEY + b"\x01"
 
-PLACES: Final = 4
+MAX_PINNED_VIEWS: Final = 4
 HOLD_S: Final = 30.0
 LIVE_QUERY_MAX_VIEWS: Final = 4096
 LIVE_QUERY_HOLD_S: Final = 300.0
@@ -357,7 +357,7 @@ class PinnedViews:
     longer:
 
     - A peer that compares trees requests nodes level by level, in many requests. This node
-      therefore retains the trees whose roots it has sent: at most `PLACES` trees, each for
+      therefore retains the trees whose roots it has sent: at most `MAX_PINNED_VIEWS` trees, each for
       `HOLD_S` seconds.
     - A live query reports the changes since the tree that its client has, even after a
       disconnection. The `LIVE_QUERY_…` constants limit these trees.
@@ -369,7 +369,7 @@ class PinnedViews:
     def __init__(
         self,
         monotonic: Callable[[], float],
-        places: int = PLACES,
+        places: int = MAX_PINNED_VIEWS,
         hold_s: float | None = None,
         most_behind: int = 1 << 63,
     ) -> None:

@@ -11,7 +11,7 @@ from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import EMPTY, child_id, decode_node
 from aeorsync.storage.tree import views as shelf_module
-from aeorsync.storage.tree.views import PLACES, PinnedViews
+from aeorsync.storage.tree.views import MAX_PINNED_VIEWS, PinnedViews
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import MAX_NODES, NodesHeader
@@ -86,7 +86,7 @@ def test_pinned_trees_are_limited_in_number_and_expire(
 
     monkeypatch.setattr(shelf_module, "HOLD_S", 10.0)
     repository, shelf, told = call.repository, PinnedViews(call.here.node.wall.monotonic), []
-    for at in range(PLACES + 2):
+    for at in range(MAX_PINNED_VIEWS + 2):
         put(repository, "/a", b"%d" % at)
         told.append(repository.head.root)
         shelf.put(repository.view())
