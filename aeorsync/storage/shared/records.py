@@ -27,7 +27,7 @@ from aeorsync.storage.store.base import (
     ChunkRow,
     Commit,
     Head,
-    Place,
+    ChunkPosition,
     StoreSizes,
     dropped_at,
 )
@@ -236,7 +236,7 @@ class MovableRecords:
         """Forget the cached head, so that the database's newest head is adopted."""
         raise NotImplementedError
 
-    def places(self, after: Place, limit: int) -> list[Place]:
+    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         """See the contract."""
         if after == BEFORE_ALL:
             self._packs.forget()  # a full scan must see the current contents

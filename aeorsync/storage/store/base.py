@@ -56,9 +56,9 @@ TOUCH_MS = 12 * 3_600_000
 """A chunk touched within this time is not touched again, which saves writes."""
 
 
-Place: TypeAlias = tuple[int, int, bytes, int]
+ChunkPosition: TypeAlias = tuple[int, int, bytes, int]
 """The location of a durable chunk (pack number, offset, id) and its stored size in bytes."""
-BEFORE_ALL: Final[Place] = (0, 0, b"", 0)
+BEFORE_ALL: Final[ChunkPosition] = (0, 0, b"", 0)
 
 
 EPOCHS: Final = Note("database", "epochs", packed(list[tuple[int, int]]))
@@ -306,7 +306,7 @@ class Store(Protocol):
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
         """Return the index rows of durable chunks, by ascending id, greater than ``after``."""
 
-    def places(self, after: Place, limit: int) -> list[Place]:
+    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         """Return durable chunks in storage order, after ``after``. A page may scan all rows."""
 
     def objection(self) -> str | None:

@@ -41,7 +41,7 @@ from aeorsync.storage.store.base import (
     Change,
     ChunkRow,
     Head,
-    Place,
+    ChunkPosition,
     StoreSizes,
     begin_epoch,
     known_epochs,
@@ -148,7 +148,7 @@ class Records:
     def others(self) -> list[str]:
         return []
 
-    def places(self, after: Place, limit: int) -> list[Place]:
+    def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         return self._database.typed(
             (int, int, bytes, int),
             "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (?, ?, ?)"
