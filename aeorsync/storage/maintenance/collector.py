@@ -57,7 +57,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
-    CARE,
+    MAINTENANCE_NOTES,
     SHORT_MS,
     TOUCH_MS,
     UNREAD,
@@ -78,7 +78,7 @@ SHORT_GARBAGE = 0.02
 """Minimum fraction of garbage at which a pack is rewritten when the disk is full."""
 FEED_ROWS = 1_000_000
 NEVER_MS = 1 << 62
-_COLLECTED = Note(CARE, "collected", DECIMAL)
+_COLLECTED = Note(MAINTENANCE_NOTES, "collected", DECIMAL)
 _STEP = 2000
 _OLD_READERS_S = 40
 _CHANGES = "it changes which nodes keep what; the rest goes next time"

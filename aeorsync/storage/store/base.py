@@ -29,14 +29,14 @@ OLDEST = 0
 """The creation seq (`Commit.nodes`) of tree nodes that no commit of this store created."""
 
 
-CARE = "care"
+MAINTENANCE_NOTES = "care"
 """Namespace of the local records about maintenance: what is due, and when it last ran."""
-AHEAD = Note(CARE, "ahead", FLAG)
+AHEAD = Note(MAINTENANCE_NOTES, "ahead", FLAG)
 """Local flag that versions with future stamps may exist."""
-PERMIT = Note(CARE, "permit", RAW)
+PERMIT = Note(MAINTENANCE_NOTES, "permit", RAW)
 """The local record that identifies the one garbage collection allowed to evict other nodes'
 content."""
-MISSING = Note(CARE, "missing", DECIMAL)
+MISSING = Note(MAINTENANCE_NOTES, "missing", DECIMAL)
 """The local record of when a store was opened without some of its packs and may lack any chunk.
 
 It is removed once all chunks that files need are present again."""

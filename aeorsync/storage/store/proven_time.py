@@ -13,11 +13,11 @@ from typing import Final
 
 from aeorsync.core.hlc import EARLIEST_MS, wall_ms
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.store.base import CARE, Store
+from aeorsync.storage.store.base import MAINTENANCE_NOTES, Store
 from aeorsync.storage.store.notes import DECIMAL, Note
 
 PACE: Final = 24
-_PROVEN: Final = Note(CARE, "proven", DECIMAL)
+_PROVEN: Final = Note(MAINTENANCE_NOTES, "proven", DECIMAL)
 _WRITTEN_MS: Final = 60_000
 
 
