@@ -232,7 +232,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     return freed
 
 
-def cut_closed(folder: Path) -> int:
+def cut_tails_offline(folder: Path) -> int:
     """Like `cut_tails`, for a data folder whose database cannot be opened normally."""
     path = (folder / "meta.sqlite3").absolute().as_uri()
     try:

@@ -38,7 +38,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.compaction import (
     Compaction,
-    cut_closed,
+    cut_tails_offline,
     cut_tails,
     find_records,
     is_whole,
@@ -91,7 +91,7 @@ class EmbeddedStore(Records):
             undo.callback(self._lock.release)
             self.room = DiskRoom(folder, self._wall)
             origin.require_own_log(self._file)
-            self.room.last = partial(cut_closed, folder)
+            self.room.last = partial(cut_tails_offline, folder)
             self._database = self.room.lend(partial(Database, self._file))
             undo.callback(self._database.close)
             self.room.relief = self._database.fold
