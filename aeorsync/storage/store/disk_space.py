@@ -191,12 +191,12 @@ class DiskRoom(Room):
         return True
 
 
-class _HasRoom(Protocol):
+class _HasSpace(Protocol):
     @property
     def room(self) -> Room: ...
 
 
-S = TypeVar("S", bound=_HasRoom)
+S = TypeVar("S", bound=_HasSpace)
 
 
 def may_use_reserve(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[S, P], T]:
