@@ -29,7 +29,7 @@ from aeorsync.storage.store.base import (
     known_epochs,
 )
 from aeorsync.storage.store.compression import is_sound
-from aeorsync.storage.store.disk_space import Room
+from aeorsync.storage.store.disk_space import StorageSpace
 from aeorsync.storage.store.movable import Metadata
 
 
@@ -41,7 +41,7 @@ class MemoryStore:
     epochs: list[tuple[int, int]]
 
     def __init__(self, head: Head, wall: WallClock | None = None) -> None:
-        self.room = Room()
+        self.room = StorageSpace()
         self.pins = Pins()
         self._lock = threading.Lock()
         self._head = head

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import FullError
-from aeorsync.storage.store.disk_space import Room
+from aeorsync.storage.store.disk_space import StorageSpace
 
 
-class SmallRoom(Room):
+class SmallRoom(StorageSpace):
     """Room that is used up by what is taken, or by others.
 
     Attributes:

@@ -62,7 +62,7 @@ from aeorsync.storage.store.base import (
     StoredChunk,
     new_epoch,
 )
-from aeorsync.storage.store.disk_space import Room
+from aeorsync.storage.store.disk_space import StorageSpace
 
 Ask: TypeAlias = Callable[[str, Values], Sequence[tuple[Any, ...]]]
 """Returns the rows of a query."""
@@ -91,7 +91,7 @@ class SharedStore(MovableRecords, Chunks):
         """
         self._wall = wall
         self._closed = closed
-        self.room = Room()
+        self.room = StorageSpace()
         self.pins = SharedPins(self._waiting_nodes)
         self._processes = Processes()
         self._turn = threading.RLock()

@@ -22,7 +22,7 @@ from typing import Final, Protocol, TypeAlias
 import msgspec
 
 from aeorsync.runtime import randomness
-from aeorsync.storage.store.disk_space import Room
+from aeorsync.storage.store.disk_space import StorageSpace
 from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes, NoteStore, packed
 
 OLDEST = 0
@@ -194,7 +194,7 @@ class Store(Protocol):
         """Start using the store and begin a new epoch. Must be the first call."""
 
     @property
-    def room(self) -> Room:
+    def room(self) -> StorageSpace:
         """The free disk space available for new files."""
 
     @property

@@ -52,7 +52,7 @@ _PROBE: Final = 64 << 10
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
-class Room:
+class StorageSpace:
     """Unlimited space, for a store in memory; the base class of `DiskRoom`."""
 
     def __init__(self) -> None:
@@ -96,7 +96,7 @@ class Room:
         return self.is_pressed or not self.spare()
 
 
-class DiskRoom(Room):
+class DiskRoom(StorageSpace):
     """The disk space that one data folder may use."""
 
     def __init__(self, folder: Path, wall: WallClock) -> None:
@@ -193,7 +193,7 @@ class DiskRoom(Room):
 
 class _HasSpace(Protocol):
     @property
-    def room(self) -> Room: ...
+    def room(self) -> StorageSpace: ...
 
 
 S = TypeVar("S", bound=_HasSpace)
