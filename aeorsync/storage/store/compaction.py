@@ -32,7 +32,7 @@ from aeorsync.storage.store.base import UNREAD, Compacted, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import is_sound, unpack
 from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.disk_space import DiskRoom, refused
+from aeorsync.storage.store.disk_space import DiskSpace, refused
 from aeorsync.storage.store.origin import AWAY, grown
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
 from aeorsync.storage.store.tables import write_end
@@ -55,7 +55,7 @@ class Compaction:
     database: Database
     packs: Packs
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
-    room: DiskRoom
+    room: DiskSpace
     lose: Callable[[Places], None]  # quarantines unreadable chunks, if their disk is still there
     # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]

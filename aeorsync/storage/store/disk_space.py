@@ -53,7 +53,7 @@ _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 class StorageSpace:
-    """Unlimited space, for a store in memory; the base class of `DiskRoom`."""
+    """Unlimited space, for a store in memory; the base class of `DiskSpace`."""
 
     def __init__(self) -> None:
         # Whether a write or file was rejected for lack of space, or chunks were released with
@@ -83,7 +83,7 @@ class StorageSpace:
     def lend(self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.
 
-        On a full disk, `DiskRoom` runs it again with a part of the reserve.
+        On a full disk, `DiskSpace` runs it again with a part of the reserve.
         """
         return work()
 
@@ -96,7 +96,7 @@ class StorageSpace:
         return self.is_pressed or not self.spare()
 
 
-class DiskRoom(StorageSpace):
+class DiskSpace(StorageSpace):
     """The disk space that one data folder may use."""
 
     def __init__(self, folder: Path, wall: WallClock) -> None:
@@ -259,7 +259,7 @@ class Reserve:
 
     Other programs may fill the disk completely. The file is then truncated in steps, and the
     database uses the freed space. A running node restores the file as soon as space is available.
-    Not thread-safe: `DiskRoom` locks it.
+    Not thread-safe: `DiskSpace` locks it.
     """
 
     def __init__(self, folder: Path) -> None:

@@ -45,7 +45,7 @@ from aeorsync.storage.store.compaction import (
 )
 from aeorsync.storage.store.compression import is_sound
 from aeorsync.storage.store.database import REMEDY, Database
-from aeorsync.storage.store.disk_space import DiskRoom, may_use_reserve
+from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.lock import FolderLock
 from aeorsync.storage.store.packs import Location, Packs, Pending
 from aeorsync.storage.store.tables import (
@@ -89,7 +89,7 @@ class EmbeddedStore(Records):
         with ExitStack() as undo:
             self._lock = FolderLock(folder)
             undo.callback(self._lock.release)
-            self.room = DiskRoom(folder, self._wall)
+            self.room = DiskSpace(folder, self._wall)
             origin.require_own_log(self._file)
             self.room.last = partial(cut_tails_offline, folder)
             self._database = self.room.lend(partial(Database, self._file))

@@ -34,7 +34,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.store.disk_space import DiskRoom, is_full, refused
+from aeorsync.storage.store.disk_space import DiskSpace, is_full, refused
 
 MAGIC = b"aeorsync pack 1\n"
 SEAL_SIZE = 1 << 30
@@ -417,7 +417,7 @@ class Pending:
     stored. All writes are then rejected until the node is restarted.
     """
 
-    def __init__(self, packs: Packs, wall: WallClock, room: DiskRoom) -> None:
+    def __init__(self, packs: Packs, wall: WallClock, room: DiskSpace) -> None:
         self._packs = packs
         self._room = room
         self._wall = wall

@@ -47,7 +47,7 @@ from aeorsync.storage.store.base import (
     known_epochs,
 )
 from aeorsync.storage.store.database import REMEDY, Database, batches
-from aeorsync.storage.store.disk_space import DiskRoom, may_use_reserve
+from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.movable import Metadata
 from aeorsync.storage.store.notes import DECIMAL, Note, packed
 from aeorsync.storage.store.packs import Location
@@ -75,7 +75,7 @@ class Records:
     is_shared = False
     held_back = None
     epochs: list[tuple[int, int]]
-    room: DiskRoom
+    room: DiskSpace
     _database: Database
     _head: Head
     _kept: int

@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
-from aeorsync.storage.store.disk_space import Disk, DiskRoom
+from aeorsync.storage.store.disk_space import Disk, DiskSpace
 from tests.storage.stores import no_space, pack_files
 from tests.support.clock import FakeClock
 from tests.support.cycles import noise, put_large, remove
@@ -151,7 +151,7 @@ def test_what_a_quota_keeps_from_us_does_not_count_as_free(
 ) -> None:
     disk = Disk(total=1000 * MIB, free=500 * MIB)
     monkeypatch.setattr(Disk, "of", lambda _: disk)
-    found = DiskRoom(tmp_path, clock)
+    found = DiskSpace(tmp_path, clock)
     assert found.spare() > 400 * MIB
     found.note_refusal()
     assert found.spare() == 0
@@ -162,7 +162,7 @@ def test_what_a_quota_keeps_from_us_does_not_count_as_free(
 
 
 def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    found = DiskRoom(tmp_path, FakeClock())
+    found = DiskSpace(tmp_path, FakeClock())
     found.keep()
     held = (tmp_path / "reserve").stat().st_size
 
@@ -181,7 +181,7 @@ def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.Mon
 
 
 def test_a_disk_that_cannot_be_asked_refuses_nothing_by_itself(tmp_path: Path) -> None:
-    found = DiskRoom(tmp_path / "gone", FakeClock())
+    found = DiskSpace(tmp_path / "gone", FakeClock())
     found.take(MIB)
     found.keep()
     assert found.spare() > 1 << 50
