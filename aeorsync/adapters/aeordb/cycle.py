@@ -50,7 +50,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.redact import redact
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.compression import pack
-from aeorsync.storage.store.disk_space import no_room
+from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_FILE_CHUNKS, MIB
 
@@ -526,7 +526,7 @@ def _drop_oversized(
         nonlocal spare
         need = sum(sizes[name] for name in missing.intersection(file.ids))
         if need > spare:
-            return no_room(need, spare)
+            return no_space_message(need, spare)
         spare -= need
         return None
 

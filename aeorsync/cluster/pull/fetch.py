@@ -35,7 +35,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.storage.content.files import is_content_of
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.disk_space import no_room
+from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Bases, Delta
@@ -158,7 +158,7 @@ class SpaceCheck:
                 spare -= need
                 self.are_ours = self.are_ours and not need
                 continue
-            found[content] = no_room(need, spare)
+            found[content] = no_space_message(need, spare)
             self.awaited = min(self.awaited or need, need)
             # Garbage and old versions may be using the space, as when a client's upload is
             # rejected.

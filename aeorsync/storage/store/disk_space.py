@@ -78,7 +78,7 @@ class StorageSpace:
     def _compare(self, size: int, spare: int) -> None:
         if size > spare:
             self.is_pressed = True
-            raise FullError(f"{no_room(size, spare)}; {_ADVICE}; nothing was changed")
+            raise FullError(f"{no_space_message(size, spare)}; {_ADVICE}; nothing was changed")
 
     def lend(self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.
@@ -220,7 +220,7 @@ def refused(error: OSError, kept: str = "nothing was changed") -> UnavailableErr
     return kind(f"the disk refused a write: {error.strerror}; {kept}")
 
 
-def no_room(size: int, spare: int) -> str:
+def no_space_message(size: int, spare: int) -> str:
     """Return the message for a file of ``size`` bytes when only ``spare`` bytes are free."""
     return (
         f"no room on the disk of this node: {format_size(size)} needed, {format_size(spare)} "
