@@ -47,7 +47,7 @@ _PARTS: Final = 4
 """Number of parts in which the reserve is released."""
 FULL: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
 """The errno values for a full disk, an exceeded quota, and a file over the size limit."""
-_ENDLESS: Final = 1 << 62
+_UNLIMITED: Final = 1 << 62
 _PROBE: Final = 64 << 10
 _FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
 
@@ -246,7 +246,7 @@ class Disk(msgspec.Struct, frozen=True):
         try:
             found = os.statvfs(folder)
         except OSError:
-            return cls(_ENDLESS, _ENDLESS)  # the next write reports the problem
+            return cls(_UNLIMITED, _UNLIMITED)  # the next write reports the problem
         return cls(found.f_frsize * found.f_blocks, found.f_frsize * found.f_bavail)
 
     def part(self, most: int) -> int:
