@@ -33,28 +33,28 @@ class NoteStore(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Form(Generic[T]):
+class NoteEncoding(Generic[T]):
     """The functions that encode and decode a value."""
 
     encode: Callable[[T], bytes]
     decode: Callable[[bytes], T]
 
 
-RAW: Final[Form[bytes]] = Form(bytes, bytes)
-TEXT: Final[Form[str]] = Form(str.encode, bytes.decode)
-DECIMAL: Final[Form[int]] = Form(lambda value: b"%d" % value, lambda data: int(data or 0))
-FLAG: Final[Form[bool]] = Form(lambda _: b"1", lambda _: True)
+RAW: Final[NoteEncoding[bytes]] = NoteEncoding(bytes, bytes)
+TEXT: Final[NoteEncoding[str]] = NoteEncoding(str.encode, bytes.decode)
+DECIMAL: Final[NoteEncoding[int]] = NoteEncoding(lambda value: b"%d" % value, lambda data: int(data or 0))
+FLAG: Final[NoteEncoding[bool]] = NoteEncoding(lambda _: b"1", lambda _: True)
 """The encoding of a record whose presence is its only information."""
 
 
-def packed(shape: type[T]) -> Form[T]:
+def packed(shape: type[T]) -> NoteEncoding[T]:
     """Return the MessagePack encoding for values of a type."""
-    return Form(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
+    return NoteEncoding(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
 
 
-def as_json(shape: type[T]) -> Form[T]:
+def as_json(shape: type[T]) -> NoteEncoding[T]:
     """Return the JSON encoding for values of a type."""
-    return Form(msgspec.json.encode, msgspec.json.Decoder(shape).decode)
+    return NoteEncoding(msgspec.json.encode, msgspec.json.Decoder(shape).decode)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Note(Generic[T]):
 
     space: str
     name: str
-    form: Form[T]
+    form: NoteEncoding[T]
 
     @property
     def key(self) -> tuple[str, str]:
@@ -93,7 +93,7 @@ class Notes(Generic[T]):
     """Local records of one kind, each with a name of its own."""
 
     space: str
-    form: Form[T]
+    form: NoteEncoding[T]
 
     def at(self, name: str) -> Note[T]:
         """Return the record with the given name."""

@@ -6,7 +6,7 @@ import pytest
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.store.base import Head
-from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, TEXT, Form, Notes, as_json, packed
+from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, TEXT, NoteEncoding, Notes, as_json, packed
 from tests.support.memory_store import MemoryStore
 
 
@@ -26,7 +26,7 @@ class Point(msgspec.Struct):
     ],
 )
 def test_a_record_says_the_same_to_every_release(
-    form: Form[object], value: object, data: bytes
+    form: NoteEncoding[object], value: object, data: bytes
 ) -> None:
     store, kind = MemoryStore(Head(EMPTY, EMPTY, 0, 0, 1, 0, 7), SystemClock()), Notes("a", form)
     assert kind.at("b").read(store) is None
