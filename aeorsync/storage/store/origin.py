@@ -52,7 +52,7 @@ AWAY: Final = Note("packs", "away", packed(dict[int, int]))
 _log = get_logger(__name__)
 
 
-class Place(msgspec.Struct, frozen=True, array_like=True):
+class OpenIdentity(msgspec.Struct, frozen=True, array_like=True):
     """Identifies the folder and boot in which a database was opened."""
 
     file: tuple[int, int]  # marker file's inode and ctime; no copy has both
@@ -60,7 +60,7 @@ class Place(msgspec.Struct, frozen=True, array_like=True):
     is_closed: bool = False  # whether it was closed there
 
 
-_PLACE: Final = Note("life", "place", packed(Place))
+_PLACE: Final = Note("life", "place", packed(OpenIdentity))
 
 
 def begin(store: NoteStore, folder: Path) -> None:
@@ -83,12 +83,12 @@ def end(store: NoteStore, folder: Path) -> None:
     _PLACE.write(store, _place(folder / _FILE, is_closed=True))
 
 
-def _place(marker: Path, *, is_closed: bool = False) -> Place:
+def _place(marker: Path, *, is_closed: bool = False) -> OpenIdentity:
     try:
         found = marker.stat()
     except OSError:
-        return Place((0, 0), _boot(), is_closed)
-    return Place((found.st_ino, found.st_ctime_ns), _boot(), is_closed)
+        return OpenIdentity((0, 0), _boot(), is_closed)
+    return OpenIdentity((found.st_ino, found.st_ctime_ns), _boot(), is_closed)
 
 
 def _boot() -> str:
