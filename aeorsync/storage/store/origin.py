@@ -66,7 +66,7 @@ _PLACE: Final = Note("life", "place", packed(OpenIdentity))
 def begin(store: NoteStore, folder: Path) -> None:
     """Record that a database is open in a folder, and whether it may be an older copy."""
     marker = folder / _FILE
-    now = _place(marker)
+    now = _open_identity(marker)
     before = _PLACE.read(store) or now  # new, or last opened by an older version
     with suppress(OSError):
         marker.unlink(missing_ok=True)
@@ -75,15 +75,15 @@ def begin(store: NoteStore, folder: Path) -> None:
         DOUBT.write(store, b"copied")
     elif not before.is_closed and before.boot != now.boot and DOUBT.read(store) is None:
         DOUBT.write(store, CRASHED)
-    _PLACE.write(store, _place(marker))
+    _PLACE.write(store, _open_identity(marker))
 
 
 def end(store: NoteStore, folder: Path) -> None:
     """Record that a database was closed cleanly."""
-    _PLACE.write(store, _place(folder / _FILE, is_closed=True))
+    _PLACE.write(store, _open_identity(folder / _FILE, is_closed=True))
 
 
-def _place(marker: Path, *, is_closed: bool = False) -> OpenIdentity:
+def _open_identity(marker: Path, *, is_closed: bool = False) -> OpenIdentity:
     try:
         found = marker.stat()
     except OSError:
