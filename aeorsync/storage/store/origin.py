@@ -60,14 +60,14 @@ class OpenIdentity(msgspec.Struct, frozen=True, array_like=True):
     is_closed: bool = False  # whether it was closed there
 
 
-_PLACE: Final = Note("life", "place", packed(OpenIdentity))
+_OPEN_IDENTITY: Final = Note("life", "place", packed(OpenIdentity))
 
 
 def begin(store: NoteStore, folder: Path) -> None:
     """Record that a database is open in a folder, and whether it may be an older copy."""
     marker = folder / _FILE
     now = _open_identity(marker)
-    before = _PLACE.read(store) or now  # new, or last opened by an older version
+    before = _OPEN_IDENTITY.read(store) or now  # new, or last opened by an older version
     with suppress(OSError):
         marker.unlink(missing_ok=True)
         marker.touch(mode=0o600)
@@ -75,12 +75,12 @@ def begin(store: NoteStore, folder: Path) -> None:
         DOUBT.write(store, b"copied")
     elif not before.is_closed and before.boot != now.boot and DOUBT.read(store) is None:
         DOUBT.write(store, CRASHED)
-    _PLACE.write(store, _open_identity(marker))
+    _OPEN_IDENTITY.write(store, _open_identity(marker))
 
 
 def end(store: NoteStore, folder: Path) -> None:
     """Record that a database was closed cleanly."""
-    _PLACE.write(store, _open_identity(folder / _FILE, is_closed=True))
+    _OPEN_IDENTITY.write(store, _open_identity(folder / _FILE, is_closed=True))
 
 
 def _open_identity(marker: Path, *, is_closed: bool = False) -> OpenIdentity:
