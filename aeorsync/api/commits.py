@@ -64,7 +64,7 @@ from aeorsync.storage.changes.batch import Batch, Delete, Done, Folder, Outcome,
 from aeorsync.storage.changes.operations import FileState, LinkState
 from aeorsync.storage.changes.origins import Origin
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.assembly import KnownHashes, FilePlan, Taken
+from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head, StoredChunk
 from aeorsync.storage.tree.views import is_system_key
@@ -497,7 +497,9 @@ def _old_contents(
     return found
 
 
-def _media_types(repository: Repository, plans: Sequence[FilePlan], chunks: CommitChunks) -> list[str]:
+def _media_types(
+    repository: Repository, plans: Sequence[FilePlan], chunks: CommitChunks
+) -> list[str]:
     """Return the media type to store with each file."""
     detected, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
     for at in range(0, len(unseen), _HEADS):

@@ -5,13 +5,13 @@ Knowing the id of a chunk does not grant access to its data:
     chunk                                                           read    commit
     -----                                                           ----    ------
     of a version that the client may read now, winner or loser      yes     yes
-    listed in a response to it in the last hour (`Readable.tell`)   yes     yes
+    listed in a response to it in the last hour (`ReadableChunks.tell`)   yes     yes
     uploaded by it in the last day (`UploadedChunks`)               no      yes
     any other, whether stored here or not                           no      no
 
-The store does not know which files a chunk belongs to. `Readable` therefore reads the permitted
-part of the tree once, then follows the feed and rereads each changed path. To save memory, it
-stores the chunk ids by path in a temporary file.
+The store does not know which files a chunk belongs to. `ReadableChunks` therefore reads the
+permitted part of the tree once, then follows the feed and rereads each changed path. To save
+memory, it stores the chunk ids by path in a temporary file.
 
 The list of uploads survives restarts, so that a client can resume an interrupted upload. Each
 batch is a local record in `UPLOADED`, named by its time. The oldest records are removed first.
@@ -54,7 +54,7 @@ MAX_IDS: Final = 2_000_000
 _ID = 32
 
 
-class Readable:
+class ReadableChunks:
     """The chunks that clients with one set of permissions may read.
 
     Blocking. One thread at a time may use it, but any thread may call `tell` at any time.

@@ -19,7 +19,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.given_up import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
-from aeorsync.storage.content.assembly import KnownHashes, FilePlan, Taken, compose
+from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken, compose
 from aeorsync.storage.content.files import LostChunks, lacking, store_chunks
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.placement import Placement

@@ -9,7 +9,7 @@ from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage import chunk_access
 from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.chunk_access import DAY_MS, UPLOADED, IdSet, Readable, UploadedChunks
+from aeorsync.storage.chunk_access import DAY_MS, UPLOADED, IdSet, ReadableChunks, UploadedChunks
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import texts
@@ -30,7 +30,7 @@ def expected(node: Repository, paths: list[str]) -> set[bytes]:
 def test_incremental_readable_set_matches_a_full_scan(
     node: Repository, clock: FakeClock, behind: int
 ) -> None:
-    draw, found = random.Random(7), Readable(node, ACCESS, clock)
+    draw, found = random.Random(7), ReadableChunks(node, ACCESS, clock)
     paths = ["/single", "/open/a", "/open/d/b", "/hidden/a", "/hidden/b", "/open/d/c"]
     bodies = [b"text %d" % number for number in range(8)]
     with patch.object(chunk_access, "_MAX_BEHIND", behind):
@@ -52,7 +52,7 @@ def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: Fak
     put(node, "/open/a", b"a")
     put(node, "/hidden/b", b"b")
     with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-        assert Readable(node, ACCESS, clock).find([chunk_id(b"a"), chunk_id(b"b")]) == {
+        assert ReadableChunks(node, ACCESS, clock).find([chunk_id(b"a"), chunk_id(b"b")]) == {
             chunk_id(b"a")
         }
     assert [call.args[1] for call in walk.call_args_list] == ["/open", "/single"]
@@ -61,7 +61,7 @@ def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: Fak
 def test_no_lookup_happens_without_read_access(node: Repository, clock: FakeClock) -> None:
     put(node, "/open/a", b"a")
     with patch.object(node, "view", side_effect=AssertionError):
-        assert Readable(node, NOTHING, clock).find([chunk_id(b"a")]) == set()
+        assert ReadableChunks(node, NOTHING, clock).find([chunk_id(b"a")]) == set()
 
 
 def test_bounds_cover_all_allowed_paths() -> None:

@@ -23,7 +23,7 @@ from aeorsync.core.paths import SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Kind, Version, decode_entry
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.chunk_access import Readable, UploadedChunks, chunks_of
+from aeorsync.storage.chunk_access import ReadableChunks, UploadedChunks, chunks_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import FORKS
@@ -39,7 +39,7 @@ _FORKS_KEY = to_key(FORKS)
 class _Rules:
     """The readable chunks of callers with the same rules, and the lock for its tree walks."""
 
-    readable: Readable
+    readable: ReadableChunks
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -100,7 +100,7 @@ class ChunkAccess:
         return self._hidden
 
     @asynccontextmanager
-    async def _locked(self, access: Access) -> AsyncIterator[Readable]:
+    async def _locked(self, access: Access) -> AsyncIterator[ReadableChunks]:
         known = self._known(access)
         async with known.turn, self._walks:
             yield known.readable
@@ -109,7 +109,7 @@ class ChunkAccess:
         digest = access.digest
         known = self._rules.pop(digest, None)
         if known is None:
-            known = _Rules(Readable(self._repository, access, self._wall))
+            known = _Rules(ReadableChunks(self._repository, access, self._wall))
         self._rules[digest] = known
         if len(self._rules) > MAX_RULES:
             # A request that is using these rules keeps them until it ends.

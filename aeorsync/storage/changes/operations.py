@@ -502,7 +502,11 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     context = target_entry.context if target_entry is not None else ()
     if seen is not None and draft.live(target) is not None:
         context = extend_base(draft, target, seen) or ()
-    saved = visible_versions(target_entry).winner if target_entry is not None and move.is_save else None
+    saved = (
+        visible_versions(target_entry).winner
+        if target_entry is not None and move.is_save
+        else None
+    )
     # Using one context for all versions preserves any conflict between them.
     for version in sorted((visible.winner, *visible.losers), key=lambda version: version.rank):
         is_same = version.created == move.source_created

@@ -139,7 +139,9 @@ def keep_both(
     if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
         draft.write_tombstones(tombstones_of_sides(key, version, sides))
-    draft.write_tombstones(tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies)
+    draft.write_tombstones(
+        tombstone_of_copy(key, version, copy.path, copy.version) for copy in copies
+    )
     return version, copies
 
 

@@ -67,7 +67,9 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
 
     author: int = NOBODY  # see `core.dots`
     refusal: Refusal = allow_all  # returns why the author may not change a file
-    witness: ChangeObserver | None = None  # observes the change and may reject it before the commit
+    witness: ChangeObserver | None = (
+        None  # observes the change and may reject it before the commit
+    )
     answer: StoredResponse | None = None  # stored in the same commit
     # Returns whether `refusal` currently treats all files alike, so that one check suffices.
     is_alike: Callable[[], bool] | None = None

@@ -25,7 +25,8 @@ A program that writes continuously would leave thousands of versions. Once a pat
 a second are therefore not retained. The first versions of such a burst remain, and so does the
 last one.
 
-The common base of conflicting versions is also retained, so that a user can merge them (`ConflictBases`).
+The common base of conflicting versions is also retained, so that a user can merge them
+(`ConflictBases`).
 """
 
 import re
@@ -154,7 +155,9 @@ def keep(draft: Draft, key: bytes, version: Version) -> None:
     """Retain a version that the current operation replaces, however briefly it existed."""
     record_key = replaced_version_key(key, version)
     if record_key is not None and not draft.is_edited(record_key):
-        draft.write_leading_tombstone(record_key, state_of(version, deleted=True, author=version.author))
+        draft.write_leading_tombstone(
+            record_key, state_of(version, deleted=True, author=version.author)
+        )
 
 
 def _is_seen(draft: Draft, version: Version) -> bool:

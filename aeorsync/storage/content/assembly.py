@@ -165,7 +165,9 @@ def _content(
     return found
 
 
-def _recognized(plan: FilePlan, draft: tuple[int, bytes, int], known: KnownHashes) -> Content | None:
+def _recognized(
+    plan: FilePlan, draft: tuple[int, bytes, int], known: KnownHashes
+) -> Content | None:
     """Return the content of a file whose hash is known without reading it, or None."""
     depth, refs, size = draft
     if not refs:

@@ -24,10 +24,10 @@ from aeorsync.storage.store.base import (
     TOUCH_MS,
     UNREAD,
     Change,
+    ChunkPosition,
     ChunkRow,
     Commit,
     Head,
-    ChunkPosition,
     StoreSizes,
     dropped_at,
 )

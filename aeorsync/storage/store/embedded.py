@@ -38,8 +38,8 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.compaction import (
     Compaction,
-    cut_tails_offline,
     cut_tails,
+    cut_tails_offline,
     find_records,
     is_whole,
 )

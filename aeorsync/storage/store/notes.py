@@ -42,7 +42,9 @@ class NoteEncoding(Generic[T]):
 
 RAW: Final[NoteEncoding[bytes]] = NoteEncoding(bytes, bytes)
 TEXT: Final[NoteEncoding[str]] = NoteEncoding(str.encode, bytes.decode)
-DECIMAL: Final[NoteEncoding[int]] = NoteEncoding(lambda value: b"%d" % value, lambda data: int(data or 0))
+DECIMAL: Final[NoteEncoding[int]] = NoteEncoding(
+    lambda value: b"%d" % value, lambda data: int(data or 0)
+)
 FLAG: Final[NoteEncoding[bool]] = NoteEncoding(lambda _: b"1", lambda _: True)
 """The encoding of a record whose presence is its only information."""
 

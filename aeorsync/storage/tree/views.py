@@ -357,8 +357,8 @@ class PinnedViews:
     longer:
 
     - A peer that compares trees requests nodes level by level, in many requests. This node
-      therefore retains the trees whose roots it has sent: at most `MAX_PINNED_VIEWS` trees, each for
-      `HOLD_S` seconds.
+      therefore retains the trees whose roots it has sent: at most `MAX_PINNED_VIEWS` trees, each
+      for `HOLD_S` seconds.
     - A live query reports the changes since the tree that its client has, even after a
       disconnection. The `LIVE_QUERY_…` constants limit these trees.
 

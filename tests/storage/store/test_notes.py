@@ -6,7 +6,16 @@ import pytest
 from aeorsync.core.tree.nodes import EMPTY
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.store.base import Head
-from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, TEXT, NoteEncoding, Notes, as_json, packed
+from aeorsync.storage.store.notes import (
+    DECIMAL,
+    FLAG,
+    RAW,
+    TEXT,
+    NoteEncoding,
+    Notes,
+    as_json,
+    packed,
+)
 from tests.support.memory_store import MemoryStore
 
 
