@@ -23,7 +23,7 @@ _MAX_NAME: Final = 253
 
 
 def parse_address(text: str) -> str:
-    """Return the base URL ``text`` names, without a trailing slash, host in lower case."""
+    """Parse a base URL. The result has a lowercase host and no trailing slash."""
     if not text or len(text) > _MAX_ADDRESS or not text.isprintable() or " " in text:
         raise BadRequestError(
             f"a peer's address must be a URL of at most {_MAX_ADDRESS} characters"
@@ -101,7 +101,7 @@ class Service(msgspec.Struct, frozen=True):
 
 
 def parse_service(text: str) -> Service:
-    """Return the service that ``_aeorsync._tcp.example.org`` or ``…@10.0.0.2:8600`` names."""
+    """Parse a service such as ``_aeorsync._tcp.example.org`` or ``…@10.0.0.2:8600``."""
     match = _SERVICE_PATTERN.fullmatch(text)
     port = int(match["port"] or 53) if match else 0
     if not match or len(match["name"]) > _MAX_NAME or not 0 < port < 1 << 16:

@@ -38,7 +38,10 @@ def count(n: int) -> int:
 
 
 def author(n: int) -> int:
-    """Return the mark of the key that wrote a version; `NOBODY` if an older node numbered it."""
+    """Return the mark of the key that wrote a version.
+
+    The result is `NOBODY` if the version was written by a node that predates author marks.
+    """
     return n & _MARKS if n > _MARKS else NOBODY
 
 

@@ -41,7 +41,7 @@ MAX_NESTING = 10
 # `{a,b}{a,b}…` doubles with every pair; these bound the expression that RE2 is given.
 MAX_ALTERNATIVES = 256
 MAX_EXPANDED = 4096  # symbols of one glob, braces expanded
-MAX_EXPANDED_ALL = 16_384  # symbols of a set; hostile ones cost 0.1 ms each byte of a path
+MAX_EXPANDED_ALL = 16_384  # symbols in a set; worst case 0.1 ms per byte of a path
 
 MAX_WEIGHT = 4096  # limit for user-supplied globs; worst case 1 ms for a 250-byte path
 _LOOSE = 64
@@ -157,7 +157,7 @@ def check_match_cost(globs: Iterable[Glob]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Globs:
-    """A set of patterns, any of which may match; the empty set matches nothing."""
+    """A set of globs that matches a path if any glob does. An empty set matches nothing."""
 
     globs: tuple[Glob, ...]
     _plain: _Pattern | None = field(repr=False, compare=False)
@@ -187,7 +187,7 @@ class _Choice:
     alternatives: "list[_Sequence]"
 
 
-# A symbol is one of the three above or an expression for exactly one byte.
+# A symbol is `_SLASH`, `_STAR`, `_STARS`, or an expression for exactly one byte.
 _Symbols = list[bytes]
 _Sequence = list[bytes | _Choice]
 
@@ -200,7 +200,7 @@ class _Reader:
         self._at = 0
 
     def sequence(self, depth: int) -> _Sequence:
-        """Read to the end; within braces, to the comma or brace that ends the alternative."""
+        """Read to the end of the glob or, inside braces, to the end of the alternative."""
         found: _Sequence = []
         while self._at < len(self._text):
             if depth and self._peek() in {b",", b"}"}:
@@ -386,11 +386,14 @@ class Filter(msgspec.Struct, frozen=True):
 
     @property
     def is_everything(self) -> bool:
-        """Whether everything passes."""
+        """Whether the filter accepts every path."""
         return self.included is None and self.excluded is None
 
     def passes(self, path: str) -> bool:
-        """Whether a path passes; callers skip this for the system namespace, which always does."""
+        """Whether the filter accepts a path.
+
+        Callers skip this check for the system namespace, which is always accepted.
+        """
         if self.included is not None and not self.included.matches(path):
             return False
         if self.excluded is not None and self.excluded.matches(path):
@@ -418,7 +421,7 @@ class Filter(msgspec.Struct, frozen=True):
 
 
 def _in_nfc(texts: Sequence[str]) -> Globs | None:
-    """Return the composed form of those globs that have more than one form; None if none has."""
+    """Return the NFC form of the non-ASCII globs that are not negated, or None."""
     chosen = [composed(text) for text in texts if not (text.isascii() or text.startswith("!"))]
     with suppress(BadRequestError):  # composing can break a range of bytes in brackets
         return Globs.parse(chosen) if chosen else None

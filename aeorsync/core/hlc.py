@@ -1,10 +1,12 @@
-"""Hybrid logical clock: a stamp orders events of all nodes and stays close to the wall clock.
+"""A hybrid logical clock, whose stamps order events across nodes.
 
-A stamp is one integer, ``wall_ms << 16 | tick``: milliseconds since the Unix epoch, and a tick
-that orders what happens within one of them. Integers compare as stamps do. Stamps only rank
-versions that are concurrent; which one came first is decided by `core.versions`.
+A stamp stays close to the wall clock. It is one integer, ``wall_ms << 16 | tick``: the
+milliseconds since the Unix epoch, and a tick that orders events within a millisecond. Stamps are
+compared as integers. They only rank concurrent versions. Causal order is decided by
+`core.versions`.
 
 *Progress*: `next_stamp` is always greater than the last stamp, whatever the wall clock does.
+
 *Bound*: a stamp is at most `MAX_AHEAD_MS` ahead of every wall clock that accepted it.
 """
 
@@ -23,16 +25,16 @@ def make_stamp(wall_ms: int, tick: int = 0) -> int:
 def next_stamp(last: int, wall_ms: int) -> int:
     """Return a stamp after ``last``, even if the wall clock stood still or went back.
 
-    A tick that overflows runs into the next millisecond. When ``last`` is further in the future
-    than clocks may differ, it is ignored: it came from a wrong clock, and other nodes would refuse
-    stamps after it until their own clocks had caught up.
+    A tick that overflows carries into the next millisecond. ``last`` is ignored if it is further
+    in the future than the allowed clock skew. Such a stamp came from a wrong clock, and other
+    nodes would reject later stamps until their own clocks had caught up.
     """
     now = wall_ms << TICK_BITS
     return now if last < now or is_too_far_ahead(last, wall_ms) else last + 1
 
 
 def wall_ms(stamp: int) -> int:
-    """Return the milliseconds since the Unix epoch, as some node saw them."""
+    """Return the wall clock part of a stamp, in milliseconds since the Unix epoch."""
     return stamp >> TICK_BITS
 
 

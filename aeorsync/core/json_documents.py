@@ -1,21 +1,24 @@
-"""Applies JSON merge patches (RFC 7396) and resolves JSON pointers, on the text of documents.
+"""Applies JSON merge patches (RFC 7396) and resolves JSON pointers in document text.
 
     document     {"a": 1.10, "b": {"c": 2, "d": 3}}
     patch        {"b": {"c": null, "e": 4}}
     result       {"a": 1.10, "b": {"d": 3, "e": 4}}
 
-*What a patch does not name stays as it was written*, digit by digit: only the objects above a
-change are parsed and written again, so no number is rounded and no member changes its place.
+*Values that a patch does not mention keep their exact text.* Only the objects that enclose a
+change are parsed and serialized again, so no number is rounded and no member is reordered.
 
-Each level of a patch costs time proportional to the document, so a patch has at most `MAX_LEVELS`.
+Each level of a patch costs time proportional to the document, so a patch has at most `MAX_LEVELS`
+levels.
 
-A JSON pointer (RFC 6901) names one value of a document, which is returned as it was written:
+A JSON pointer (RFC 6901) selects one value of a document, whose text is returned unchanged. The
+empty pointer selects the whole document.
 
-    {"a": [1.50, {"b/c": 2}]}     /a/0 is 1.50     /a/1/b~1c is 2     the empty pointer is all
+    {"a": [1.50, {"b/c": 2}]}     /a/0 is 1.50     /a/1/b~1c is 2
 
-Each name costs time proportional to the document, so a pointer has at most `MAX_NAMES`.
+Each name in a pointer costs time proportional to the document, so a pointer has at most
+`MAX_NAMES` names.
 
-No other thread runs while the parser does, so long objects and arrays are parsed in pieces.
+The parser blocks all other threads, so long objects and arrays are parsed in pieces.
 """
 
 import re
@@ -119,7 +122,10 @@ def _split_container(text: bytes) -> Iterator[bytes]:
 
 
 def _find_separator(text: bytes, start: int, near: int) -> int | None:
-    """Return where a member ends soon after ``near``, given that one begins at ``start``."""
+    """Return the position of a separating comma soon after ``near``, or None.
+
+    A member must begin at ``start``.
+    """
     for _ in range(_TRIES):
         near = text.find(b",", near + 1)
         if near < 0:
@@ -141,9 +147,10 @@ MAX_NAMES = 32
 
 
 def resolve_pointer(document: bytes, pointer: str) -> bytes:
-    """Return the text of the value that a pointer names in a checked JSON document.
+    """Return the text of the value that a pointer selects in a valid JSON document.
 
-    Raises `BadRequestError` if it is no pointer, `NotFoundError` if there is no such value.
+    Raises `BadRequestError` if the pointer is malformed, and `NotFoundError` if the value does not
+    exist.
     """
     if pointer and not pointer.startswith("/"):
         raise BadRequestError("a JSON pointer is empty or begins with a slash")
@@ -168,7 +175,7 @@ def _unescape(name: str) -> str:
 def _get_child(value: bytes, name: str) -> bytes | None:
     found = None
     if value[:1] == b"{":
-        for piece in _split_container(value):  # of two members with one name the last one counts
+        for piece in _split_container(value):  # the last duplicate key wins
             found = _decode_object(piece).get(name, found)
     elif value[:1] == b"[" and _is_index(name):
         items = (item for piece in _split_container(value) for item in _decode_array(piece))

@@ -30,7 +30,7 @@ _rank = attrgetter("rank")
 
 
 def join(ours: Entry | None, theirs: Entry) -> Entry:
-    """Return the smallest entry that holds everything both sides know.
+    """Return the smallest entry that contains the history of both entries.
 
     Returns ``ours`` itself (the same object) when ``theirs`` adds nothing, and ``theirs`` itself
     when ``ours`` adds nothing.
@@ -83,7 +83,7 @@ class Visible(msgspec.Struct, frozen=True, gc=False):
 
 
 def visible_versions(entry: Entry) -> Visible:
-    """Decide what readers see; see the table at the top of this module."""
+    """Return the winning and conflicting versions. See the module docstring for rules."""
     if len(entry.versions) == 1:
         return Visible(entry.versions[0])
     ranked = sorted(entry.versions, key=_rank, reverse=True)
@@ -251,11 +251,11 @@ def _overrules(newer: Version, older: Version) -> bool:
 
 
 def _began_after(newer: Version, older: Version) -> bool:
-    """Whether ``newer`` is a new file, and ``older`` deleted something unrelated to it.
+    """Whether ``newer`` is a new file and ``older`` is an unrelated deletion.
 
-    Most often the node of ``newer`` had known the deletion and has forgotten its tombstone
-    (`core.replication.knowledge`), while a slower node still has it. A deleted folder is always
-    unrelated: it has nothing to keep but its name.
+    Usually the node that wrote ``newer`` had seen the deletion and has since dropped its tombstone
+    (`core.replication.knowledge`), while a slower node still has the tombstone. A deleted folder
+    always counts as unrelated, because it has no content to preserve.
     """
     return (
         older.deleted

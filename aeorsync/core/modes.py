@@ -46,7 +46,7 @@ def widen(mode: int, opened: int) -> int:
 
 
 def has_mark(stored_type: str) -> bool:
-    """Whether the stored media type of a version states who may read it."""
+    """Whether the stored media type of a version includes a mode."""
     _, mark, mode = stored_type.rpartition(_MARK)
     return bool(mark and _FORM.match(mode))
 
@@ -69,13 +69,16 @@ def media_type(stored_type: str) -> str:
 
 
 def close(stored_type: str, closed_to: int) -> str:
-    """Return the stored media type with further bits closed."""
+    """Return the stored media type with the read bits ``closed_to`` removed as well."""
     everybody = closed(stored_type) | closed_to
     return _marked(stored_type, everybody) if everybody else stored_type
 
 
 def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
-    """Return the stored media type of a version that replaces one of the type ``previous``."""
+    """Return the stored media type for a version that replaces one of type ``previous``.
+
+    The closed bits of ``previous`` carry over unless ``is_exact`` is true.
+    """
     if not has_mark(previous):
         return stored_type
     return _marked(stored_type, closed(stored_type) | (0 if is_exact else closed(previous)))

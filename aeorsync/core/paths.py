@@ -1,24 +1,24 @@
-r"""The one normal form of a path, and the only code that decides whether a name is allowed.
+r"""Defines the normal form of a path. No other module decides which names are allowed.
 
-A path is text: ``/`` is the root, everything else is ``/a/b``, without a trailing slash. Names
-are kept exactly as given (no Unicode normalisation, no trimming): what is not allowed is
-refused, never repaired.
+A path is a string. The root is ``/``, and every other path has the form ``/a/b``, without a
+trailing slash. Names are stored exactly as given, without Unicode normalization or trimming. An
+invalid name is rejected, never repaired.
 
     given             becomes        why
     -----             -------        ---
-    a/b  //a/b/       /a/b           slashes at either end carry no name
-    a//b              refused        a component is empty
-    a/../b  a/./b     refused        only symlinks are resolved, by `resolve_link`
-    a\0b  a\x85b      refused        NUL, C0, DEL and C1 controls
-    %2e%2e  a%00      refused        would be one of the above if decoded once more
-    a%2Fb  100%25     itself         a percent sign is a letter like any other
+    a/b  //a/b/       /a/b           leading and trailing slashes are ignored
+    a//b              rejected       a component is empty
+    a/../b  a/./b     rejected       only symlinks are resolved, by `resolve_link`
+    a\0b  a\x85b      rejected       NUL, C0, DEL and C1 controls
+    %2e%2e  a%00      rejected       would be one of the above if decoded once more
+    a%2Fb  100%25     itself         a percent sign is an ordinary character
 
-The *system namespace* is the folder ``/.aeordb-system``. Only peers can see it. To every other
-client it does not exist, nor does any spelling that some file system or Unicode normalisation
-treats as the same name.
+The *system namespace* is the folder ``/.aeordb-system``. Only peers can see it. For all other
+clients it does not exist. The same applies to every spelling that some file system or Unicode
+normalization treats as the same name.
 
-A *key* is the form under which the tree sorts: components joined by NUL, so that a folder's
-entries are contiguous and come right after the folder.
+A *key* is the form by which the tree sorts paths. Its components are joined by NUL, so the entries
+of a folder are contiguous and directly follow the folder.
 """
 
 import re
@@ -51,11 +51,11 @@ _IGNORABLE = re.compile(
 
 
 def parse(text: str, *, allow_system: bool = False) -> TreePath:
-    """Return the normal form of ``text``.
+    """Return the normal form of a path that is already percent-decoded.
 
-    It is percent-decoded already. Raises `BadRequestError` if a name is empty, too long, or
-    forbidden, and `NotFoundError` for the system namespace, whose one exact spelling
-    ``allow_system`` accepts.
+    Raises `BadRequestError` if a name is empty, too long or forbidden. Raises `NotFoundError` for
+    the system namespace, unless ``allow_system`` is true, which accepts its canonical spelling
+    only.
     """
     # A path from a URL has no leading slash once the route prefix is removed.
     usual = text if text[:1] == "/" else "/" + text
@@ -112,9 +112,10 @@ def _decodings(component: str) -> Iterable[str]:
 def decode(raw: bytes) -> str:
     """Percent-decode the raw bytes of a URL path, exactly once.
 
-    A percent sign that begins no escape is itself: many programs send names as they are.
+    A percent sign that does not start an escape is kept, because many programs send names
+    unencoded.
 
-    Raises `BadRequestError` if it is too long, or the result is not UTF-8.
+    Raises `BadRequestError` if the path is too long or the result is not UTF-8.
     """
     if len(raw) > MAX_ESCAPED:
         raise BadRequestError(f"The path is longer than {MAX_PATH} bytes.")
@@ -141,7 +142,7 @@ def _is_system_name(first: str) -> bool:
 
 
 def to_key(path: TreePath) -> bytes:
-    """Return the key the tree sorts ``path`` by; the root's is empty."""
+    """Return the tree key of a path. The key of the root is empty."""
     return path[1:].replace("/", "\0").encode()
 
 
@@ -151,10 +152,10 @@ def from_key(key: bytes) -> TreePath:
 
 
 def parse_key(key: bytes, *, allow_system: bool) -> TreePath:
-    """Return the path of a key that came from elsewhere.
+    """Validate an untrusted tree key and return its path.
 
-    Raises `BadRequestError` if the key is not the one key of an allowed path, and `NotFoundError`
-    if the path lies in the system namespace.
+    Raises `BadRequestError` if the key is not the canonical key of an allowed path, and
+    `NotFoundError` if the path is in the system namespace.
     """
     try:
         text = key.decode()
@@ -171,7 +172,7 @@ def parse_key(key: bytes, *, allow_system: bool) -> TreePath:
 
 
 def name(path: TreePath) -> str:
-    """Return the last component; the root's is empty."""
+    """Return the last component of a path, or an empty string for the root."""
     return path.rpartition("/")[2]
 
 
@@ -183,7 +184,7 @@ def fold(text: str) -> str:
 
 
 def parent(path: TreePath) -> TreePath:
-    """Return the folder that holds ``path``; the root's is the root."""
+    """Return the parent folder of a path. The root is its own parent."""
     return TreePath(path.rpartition("/")[0] or "/")
 
 

@@ -44,14 +44,14 @@ _DRAWN: Final = 8
 
 
 def partition_of(path: TreePath) -> int:
-    """Return the number of the partition that a path is in, from 0 on."""
+    """Return the partition number of a path, starting at 0."""
     folder, _, name = path.rpartition("/")
     return fnv1a(name, _folder_hash(folder)) % PARTITIONS
 
 
 def fnv1a(text: str, before: int = _START) -> int:
     """Return the hash of a text. ``before`` is the hash of the preceding text."""
-    # Python marks the byte order of UTF-16 by a first unit, which is no part of the text.
+    # Python's UTF-16 codec prepends a byte order mark, which must not be hashed.
     is_plain = text.isascii()
     units = text.encode() if is_plain else memoryview(text.encode("utf-16")).cast("H")[1:]
     for unit in units:
@@ -61,7 +61,7 @@ def fnv1a(text: str, before: int = _START) -> int:
 
 @lru_cache(1024)
 def _folder_hash(folder: str) -> int:
-    """Return the hash of a folder with its slash; most paths follow one of the same folder."""
+    """Return the hash of a folder and its slash. Consecutive paths often share a folder."""
     return fnv1a(f"{folder}/")
 
 

@@ -85,7 +85,7 @@ class PathPolicy(msgspec.Struct, frozen=True):
 
 
 def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:
-    """Whether one of the named writers is left, given the nodes that have left the cluster."""
+    """Whether any of the writers is still a member. ``gone`` holds the removed nodes."""
     return not {*writers} <= gone
 
 
@@ -99,9 +99,9 @@ class PolicyTable:
     def __init__(
         self, policies: Iterable[Policy] = (), private_roots: Iterable[TreePath] = ()
     ) -> None:
-        """Hold some policies, at most one for each folder.
+        """Build the table from policies, of which each folder has at most one.
 
-        ``private_roots`` are those of their folders that are private.
+        ``private_roots`` are the policy folders that are private folders.
         """
         known = {policy.folder: policy for policy in policies}
         # The policies as they were set, by folder.
@@ -185,10 +185,10 @@ def _for_store(policy: Policy, own: Policy | None) -> Policy:
 
 
 def parse_folder(text: str) -> TreePath:
-    """Return the folder that a person means by ``/photos``, ``photos/`` or ``/photos/**``.
+    """Parse a folder given as ``/photos``, ``photos/`` or ``/photos/**``.
 
-    Raises `BadRequestError` if it is no path, or a pattern for some of the files in a folder, and
-    `NotFoundError` if it lies in the system namespace.
+    Raises `BadRequestError` if the text is not a valid path or contains other wildcards. Raises
+    `NotFoundError` if the folder is in the system namespace.
     """
     inner = text.removesuffix("**")
     if not _WILD.isdisjoint(inner):
@@ -221,5 +221,5 @@ def parse_zones(names: Collection[str]) -> tuple[str, ...]:
 
 
 def to_glob(folder: TreePath) -> str:
-    """Return the pattern that shows a policy's folder to people: ``/photos/**``."""
+    """Return the glob that displays a policy's folder to users: ``/photos/**``."""
     return "/**" if folder == ROOT else f"{folder}/**"

@@ -1,7 +1,7 @@
-"""Marks versions that a restore wrote over other content, so that WebDAV can date them.
+"""Marks restored versions, so that WebDAV can report the time of the restore.
 
-A restored file keeps its old modification time. Programs that compare only dates would take it for
-older than the content that it replaced, and upload that again.
+A restored file keeps its old modification time. A program that compares only dates would consider
+the file older than the content it replaced, and would upload that content again.
 """
 
 from typing import Final
@@ -9,7 +9,7 @@ from typing import Final
 from aeorsync.core.versions import HASH_SIZE, Version
 
 RESTORED: Final = b"restored".ljust(HASH_SIZE, b"\0")
-"""The base of such a version. It is the hash of no known content, so merging ignores it."""
+"""The base of a restored version. No known content has this hash, so merging ignores it."""
 
 
 def modified_s(version: Version) -> int:

@@ -21,7 +21,7 @@ _LAST_DAY_OF_ALL = 28
 
 
 def check_schedule(expression: str) -> str:
-    """Return a cron expression after checking that it has five fields and is due at some time."""
+    """Check that a cron expression has five fields and can match a time. Return it."""
     if len(expression) > MAX_EXPRESSION or len(expression.split()) != _FIELDS:
         raise BadRequestError(
             "a schedule has five fields: minute, hour, day, month, weekday; like 0 3 * * *"
@@ -31,10 +31,10 @@ def check_schedule(expression: str) -> str:
 
 
 def next_ms(expression: str, after_ms: int) -> int:
-    """Return when an expression is due next, in milliseconds since the Unix epoch.
+    """Return the first time after ``after_ms`` that matches a cron expression.
 
-    That is later than ``after_ms``. Raises `BadRequestError` if it cannot be read, or is never
-    due.
+    Times are milliseconds since the Unix epoch. Raises `BadRequestError` if the expression is
+    malformed or never matches.
     """
     start = _EPOCH + timedelta(milliseconds=after_ms)
     try:

@@ -1,4 +1,4 @@
-"""Decodes text files that people wrote, in the Unicode encoding that their editor saved."""
+"""Decodes user-written text files in the Unicode encoding that the editor saved."""
 
 import codecs
 from typing import Final
@@ -16,11 +16,13 @@ _MARKS: Final = (
 
 
 def decode_text(data: bytes) -> str:
-    """Return the text of a file: UTF-8, or what its byte-order mark says, without the mark.
+    """Decode a file as UTF-8, or in the encoding that its byte order mark indicates.
 
-    Nothing is guessed: text in a code page, or in UTF-16 without a mark, is refused.
+    The mark is removed. No encoding is guessed, so text in a code page or in UTF-16 without a mark
+    is rejected.
 
-    Raises `BadRequestError` if it cannot be decoded; the message names the line and what to do.
+    Raises `BadRequestError` if the file cannot be decoded. The message gives the line and the
+    remedy.
     """
     mark, encoding = next((one for one in _MARKS if data.startswith(one[0])), (b"", "utf-8"))
     body = data[len(mark) :]

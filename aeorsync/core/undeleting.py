@@ -1,7 +1,7 @@
-"""Decides which deletions in a folder count as one, and so are undone together.
+"""Groups the deletions in a folder into series that are undone together.
 
-Each path has a tombstone of its own, and a client may need several commits to delete a large
-folder. Nothing records which belong together, so their times decide.
+Each path has its own tombstone, and a client may need several commits to delete a large folder. No
+record says which deletions belong together, so they are grouped by time.
 """
 
 from collections.abc import Iterable

@@ -1,13 +1,14 @@
 """Versions of a path, their causal history, and the entry that holds them.
 
-A *version* is one state of one path. Its *dot* ``(incarnation, n)`` names it for ever; its
-*vector* says which other versions its writer had seen. Version *a* is an ancestor of *b* iff
-a's dot is covered by b's vector. A version's own dot is never inside its own vector, so two
-writes from the same old base through one node stay concurrent.
+A *version* is one state of one path. Its *dot* ``(incarnation, n)`` identifies it permanently. Its
+*vector* records which other versions its writer had seen. Version *a* is an ancestor of *b* if and
+only if b's vector covers a's dot. A version's own vector never covers its dot, so two writes from
+the same old base through one node stay concurrent.
 
 An *entry* is the set of maximal versions of a path: none is an ancestor of another.
 
-Rules that every version made here keeps, and that `check_version` demands of a peer's:
+Every local version satisfies these invariants, and `check_version` requires them of versions from
+peers:
 
 1. The dot is not covered by the version's own vector.
 2. Vectors are *closed*: a vector that covers a version also covers everything that version's own
@@ -125,7 +126,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def dot(self) -> Dot:
-        """The name of this version."""
+        """The unique identifier of this version."""
         return (self.incarnation, self.n)
 
     @property
@@ -206,7 +207,7 @@ def clamp_mtime(ns: int) -> int:
 
 
 def covers(vector: Vector, dot: Dot) -> bool:
-    """Whether ``vector`` has seen the version that ``dot`` names."""
+    """Whether ``vector`` includes the version identified by ``dot``."""
     incarnation, n = dot
     # Avoid a generator, because this is the most frequent call in joining and validation.
     for seen, upto in vector:  # noqa: SIM110

@@ -93,8 +93,8 @@ class Outlets(Protocol):
     ) -> AbstractAsyncContextManager[SocketWriter | None]:
         """Provide a writer for one round of writes.
 
-        ``is_light`` means that the thread does almost nothing but write. Of the other threads,
-        only one holds a writer at a time.
+        ``is_light`` means that the thread does almost nothing but write. Among threads that are
+        not light, only one holds a writer at a time.
         """
 
 

@@ -1,1 +1,1 @@
-"""Users, API keys, tokens, and the rules for their access. Pure."""
+"""Users, API keys, tokens and access rules. The package does no I/O."""

@@ -110,7 +110,7 @@ class _Rule:
 
     @property
     def weight(self) -> int:
-        """How long `matches` may take."""
+        """The relative cost of `matches`."""
         is_plain = self.glob.text in {_ALL, self.target, f"{self.target}/{_ALL}"}
         return 0 if is_plain else _MATCH + self.glob.weight
 
@@ -378,7 +378,7 @@ def not_found_error(path: str) -> NotFoundError:
 
 
 def parse_flags(text: str) -> frozenset[Op]:
-    """Return what eight flags allow."""
+    """Parse eight permission flags into the operations that they allow."""
     ok = len(text) == len(LETTERS) and all(
         flag in {letter, "-"} for flag, letter in zip(text, LETTERS, strict=True)
     )
@@ -404,7 +404,7 @@ def rules_inside(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
 
 
 def _ending(glob: str) -> str:
-    """Return what every match of the glob ends with."""
+    """Return the suffix that all matches of the glob share."""
     return re.split(r"[*?\[\]{}\\]", glob.lstrip("!"))[-1]
 
 

@@ -1,21 +1,21 @@
-"""Defines API keys, which a person or program exchanges for a token, and the rules of keys.
+"""Defines API keys, which a person or program exchanges for a token, and key rules.
 
     aeor_k_660e8400e29b41d4_0123…ef      ``aeor_k_``, 16 hex digits, ``_``, 64 hex digits
            |                |
            |                secret, 256 random bits
-           first half of the key's UUID: finds the record, is no secret
+           first half of the key's UUID, used to find the record; not secret
 
-The text is shown once, when the key is made. The record keeps only its digest. A password would
-need a slow hash because it can be guessed; 256 random bits cannot, so BLAKE3 is enough and a
-login costs microseconds, not 19 MiB and 30 ms.
+The key is shown once, when it is created. The record stores only its digest. A password needs a
+slow hash because it can be guessed. 256 random bits cannot be guessed, so BLAKE3 is enough, and a
+login costs microseconds instead of 19 MiB and 30 ms.
 
-Requests state the rules of keys and users in one of two forms:
+Requests give the rules of keys and users in one of two forms:
 
     [{"/assets/**": "-r--l---"}, {"**": "--------"}]        as AeorDB's clients send them
-    [{"glob": "/assets/**", "permitted": "-r--l---"}]                  as they are listed
+    [{"glob": "/assets/**", "permitted": "-r--l---"}]       as they are listed
 
-A glob that can match no path is refused: a rule with it would seem to protect a path, and would
-not.
+A glob that cannot match any path is rejected, because its rule would only appear to protect a
+path.
 """
 
 import hmac
@@ -49,7 +49,7 @@ class ApiKey(msgspec.Struct, frozen=True):
     """An API key as presented by its holder."""
 
     half: str  # first 16 hex digits of the key's UUID; two keys may share them
-    text: str  # all of it; a secret
+    text: str  # the complete key, which is secret
 
     @classmethod
     def parse(cls, text: str) -> "ApiKey":
@@ -120,7 +120,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     # Whether the creating key was limited only by its user's rules. If so, this key allows nothing
     # once the user has no rules.
     leans_on_user: bool = False
-    public_link: PublicLink | None = None  # what makes it a public link; None for other keys
+    public_link: PublicLink | None = None  # set only if the key is a public link
 
     @property
     def is_limited(self) -> bool:
@@ -129,7 +129,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_json(cls, body: bytes) -> "KeyRecord":
-        """Return the record ``body`` holds."""
+        """Parse a record from JSON."""
         return read_record(cls, body, "A key record")
 
     def to_json(self) -> bytes:
@@ -154,12 +154,12 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Access:
-    """Return what the bearer of a key may do.
+    """Return the access that a key grants.
 
     If neither the key nor its user has rules, the key allows everything for root and nothing for
     any other user.
 
-    ``user`` is `UserRecord.limits` of its user: first the rules that were granted, then others.
+    ``user`` is the `UserRecord.limits` of the key's user. Its first list holds the granted rules.
     """
     lists = [*user, record.rules, *record.bounds]
     access = Access.of([(rule.glob, rule.permitted) for rule in rules] for rules in lists)
@@ -170,7 +170,7 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
 
 
 def read_record(kind: type[T], body: bytes, what: str) -> T:
-    """Return the record of a key, a user or a login; ``what`` names it in a BadRequestError."""
+    """Parse a key, user or login record. ``what`` names the record in error messages."""
     if len(body) > MAX_RECORD:
         raise BadRequestError(f"{what} is too long.")
     try:

@@ -23,10 +23,10 @@ _FORM: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]
 
 
 class Code(msgspec.Struct, frozen=True):
-    """A code; its words are not in the ``repr``."""
+    """A single-use code. Its ``repr`` omits the secret words."""
 
-    number: int  # names it at its node
-    words: str  # the secret, as it is written
+    number: int  # identifies the code on its node
+    words: str  # the secret, joined by a hyphen
 
     @classmethod
     def parse(cls, text: str) -> "Code":

@@ -28,7 +28,7 @@ MAX_DAYS = 3650
 DEFAULT_DAYS = 730
 MAX_BOUNDS = 16
 MAX_LABEL = 128  # characters
-_METRICS = "-------y"  # asked of the root alone
+_METRICS = "-------y"  # only checked on the root path
 _MINUTE_MS = 60_000
 _DAY_MINUTES = 1440
 

@@ -1,4 +1,4 @@
-"""Defines refresh tokens, with which a client stays logged in without keeping its API key.
+"""Defines refresh tokens, with which a client stays logged in without its API key.
 
     aeor_r_660e8400e29b41d4 9f86d081884c7d65 0123…ef      ``aeor_r_`` and 64 hex digits
            |                |                |
@@ -6,25 +6,25 @@
            |                login session, 64 random bits
            first half of the UUID of the API key
 
-Each token can be used once, and the client gets the next token for it. The tokens that follow one
-another are a *login session* (``chain`` in code and claims). The cluster keeps one record of it,
-with the digests of the current token and of the previous one. Only the holder of one of its tokens
-knows the name of a session. So a token that names a session and is neither of the two was used
-before: its holder or the holder of the current token has stolen it. The session is revoked.
+Each token can be used once, in exchange for the next token. A sequence of such tokens is a *login
+session* (``chain`` in code and claims). The cluster stores one record per session, with the
+digests of the current and the previous token. Only a holder of one of its tokens knows the name of
+a session. A token that names a session but matches neither digest has therefore been used before.
+Either its holder or the holder of the current token stole it, so the session is revoked.
 
-    token of the session             result
-    --------------------             ------
-    current                          valid: the next token takes its place
-    previous, within 60 s            valid again, for the same next token: two programs may renew
-                                     it at once, or the answer was lost on its way
-    any other                        reused: the session is revoked, for ever
+    token                    result
+    -----                    ------
+    current                  valid, and replaced by the next token
+    previous, within 60 s    valid again, and yields the same next token, because two programs may
+                             refresh concurrently or the response may have been lost
+    any other                reused: the session is revoked permanently
 
-A browser keeps the first token of its session in a cookie. That token is never exchanged for
-another; the session is prolonged while the browser uses it (`is_due`).
+A browser stores the first token of its session in a cookie. That token is never rotated. Instead,
+the session is extended while the browser uses it (`is_due`).
 
-The previous token is valid only while the current one was never used: after that, the current one
-is the previous one. The next token is computed from the token and a secret of the cluster
-(`successor`). So two nodes that are asked at once return the same token, without any exchange.
+The previous token is valid only until the current token is first used. The next token is derived
+from the current token and a cluster secret (`successor`), so two nodes that receive concurrent
+requests return the same token without communicating.
 """
 
 import hmac
@@ -62,7 +62,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
 
     half: str  # first 16 hex digits of the UUID of the key
     chain: str  # names the login session, together with `half`; 16 hex digits
-    text: str  # all of it; a secret
+    text: str  # the complete token, which is secret
 
     @classmethod
     def parse(cls, text: str) -> "RefreshToken":
@@ -122,7 +122,7 @@ class LoginSession(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_json(cls, body: bytes) -> "LoginSession":
-        """Return the record ``body`` holds."""
+        """Parse a record from JSON."""
         return read_record(cls, body, "A record of refresh tokens")
 
     def to_json(self) -> bytes:
@@ -193,10 +193,10 @@ def rotate(
 
 
 def join_records(versions: Sequence[LoginSession]) -> LoginSession:
-    """Return the record that is valid after several nodes changed one at once.
+    """Merge versions of a session record that several nodes changed concurrently.
 
-    Where the same token was used on each node, all of them returned the same next token. Any other
-    difference means that a token was reused, and the session is revoked.
+    Nodes that received the same token all returned the same next token. Any other difference means
+    that a token was reused, and the session is revoked.
     """
     joined = msgspec.structs.replace(
         versions[0],

@@ -1,7 +1,7 @@
-"""Defines users: each API key belongs to one, whose rules limit all keys of the user.
+"""Defines users. Each API key belongs to a user, whose rules limit the key.
 
-The record of a user is a JSON file in the system namespace. Root is a user without a record: it
-has no name to change and no limits.
+A user record is a JSON file in the system namespace. Root has no record, because it cannot be
+renamed or limited.
 """
 
 import unicodedata
@@ -24,10 +24,10 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The record of a user, which the cluster keeps in the system namespace."""
 
     user_id: UUID  # id of the user, which never changes; never nil, which is root
-    username: str  # for people; two nodes may have given one name to two users
+    username: str  # display name; two nodes may have assigned the same name
     created_at: int  # milliseconds since the Unix epoch
     updated_at: int  # milliseconds since the Unix epoch
-    email: str | None = None  # for people; nothing is ever sent to it
+    email: str | None = None  # informational; no mail is ever sent
     tags: tuple[str, ...] = ()
     # The upper limit for every key of the user. If empty, only each key's own rules apply, and a
     # key without rules allows nothing.
@@ -39,7 +39,7 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_json(cls, body: bytes) -> "UserRecord":
-        """Return the record ``body`` holds."""
+        """Parse a record from JSON."""
         return read_record(cls, body, "A user record")
 
     def to_json(self) -> bytes:

@@ -1,17 +1,18 @@
-"""Finds the old chunks that a new chunk replaced: the best bases for a delta. Pure.
+"""Finds the old chunks that a new chunk replaced, which are the best delta bases.
 
-Both states of a file are lists of chunks. A run of new chunks stands between two *anchors*: chunks
-that the old list has as well, or the ends of the file. In the old list, the chunks that the run
-replaced follow the first anchor or precede the second, up to the next chunk that is still in use:
+Both versions of a file are lists of chunks. A run of new chunks lies between two *anchors*. An
+anchor is a chunk that is also in the old list, or an end of the file. In the old list, the
+replaced chunks follow the first anchor or precede the second, up to the next chunk that is still
+in use:
 
-    old   A  B  C  D  E          X lies where C begins, counted from B, and where C ends, counted
-    new   A  B  X  D  E          from D: X replaced C
+    old   A  B  C  D  E          X and C both follow B and precede D, so X replaced C
+    new   A  B  X  D  E
 
-    old   A  B  C  D             halves swapped; X holds the end of D and the head of A, of which
-    new   C  X  B  Y             D stood behind C, and A before B
+    old   A  B  C  D             the halves were swapped; X holds the end of D, which followed C,
+    new   C  X  B  Y             and the start of A, which preceded B
 
-Nothing is searched for, so this costs one pass over both lists. An old chunk is a base of a new
-one only if both lie at the same distance from one of the anchors, at least in part.
+No content is searched, so the cost is one pass over both lists. An old chunk is a base of a new
+chunk only if their ranges overlap when measured from one of the anchors. The functions are pure.
 """
 
 from bisect import bisect_right
@@ -32,10 +33,10 @@ _high: Final = itemgetter(2)
 def find_replaced(
     old: Sequence[Reference], new: Sequence[Reference], wanted: Collection[bytes]
 ) -> dict[bytes, tuple[bytes, ...]]:
-    """Return the old chunks that some new chunks replaced.
+    """Map new chunks to the old chunks that they replaced.
 
-    ``old`` and ``new`` are the references of the file, ``wanted`` the ids to find bases for. Each
-    gets at most `MAX_BASES`; one that replaced nothing is left out.
+    ``old`` and ``new`` are the references of the file. ``wanted`` holds the ids that need bases.
+    Each id gets at most `MAX_BASES` bases. A chunk that replaced nothing is omitted.
     """
     places = {name: at for at, (name, _) in enumerate(old)}
     kept = {name for name, _ in new} & places.keys()

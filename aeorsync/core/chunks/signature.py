@@ -1,16 +1,17 @@
-"""Describes a chunk by its parts, so that a sender without the old bytes can make a delta. Pure.
+"""Computes chunk signatures, so a sender can make a delta without the old bytes.
 
-A chunk is cut again, by its content, into parts of about a kilobyte. Each part has a *mark*: the
-first bytes of its hash. The receiver has the old chunk and sends the sizes and marks of its parts.
-The sender cuts the new chunk the same way and answers with steps: which bytes to copy from the old
-chunk, and which bytes are new.
+A chunk is split by content into parts of about a kilobyte. Each part has a *mark*: the first bytes
+of its hash. The receiver has the old chunk and sends the sizes and marks of its parts. The sender
+splits the new chunk the same way and responds with steps, which either copy bytes from the old
+chunk or contain new bytes.
 
-    parts    (size u16 ‖ mark 8)...                     of a chunk, in order
-    steps    offset u32 ‖ length u32                    copy from the old chunks, joined
-             2^31 + length u32 ‖ bytes                  these are new
+    parts    (size u16 ‖ mark 8)...                     the parts of a chunk, in order
+    steps    offset u32 ‖ length u32                    copy from the concatenated old chunks
+             2^31 + length u32 ‖ bytes                  insert new bytes
 
-The receiver compares the hash of the result with the chunk's id, so marks can be short: where two
-different parts have the same mark, the result is refused and the chunk is sent whole.
+The receiver compares the hash of the result with the chunk id, so marks can be short. If two
+different parts have the same mark, the result is rejected and the whole chunk is sent. The
+functions are pure.
 """
 
 import struct
@@ -34,7 +35,7 @@ _NEW: Final = 1 << 31
 
 @cache
 def _cutter() -> "FastCDC":
-    from pyfastcdc import FastCDC  # noqa: PLC0415  # only where there is something to cut
+    from pyfastcdc import FastCDC  # noqa: PLC0415  # import only when chunking is needed
 
     return FastCDC(avg_size=1024, min_size=256, max_size=4096)
 

@@ -1,16 +1,16 @@
-"""Decides when enough nodes hold a write, or have answered a read.
+"""Decides when enough nodes have stored a write or responded to a read.
 
-A client chooses a *level* for its request:
+A client chooses a consistency *level* for its request:
 
     level       the write is durable on
     -----       -----------------------
-    eventual    the node that took it
+    eventual    the node that accepted it
     quorum      more than half of the voters
     strong      all voters
-    a number    so many other voters
+    a number    that many other voters
 
-The *voters* are all members of the cluster that should hold the path, those that are away
-included. So two majorities always have a node in common.
+The *voters* are all members of the cluster that should store the path, including members that are
+offline. Two majorities therefore always have a node in common.
 """
 
 import re
@@ -26,7 +26,7 @@ _NUMBER: Final = re.compile("[0-9]{1,9}")
 
 
 def parse_level(text: str) -> Level:
-    """Return the level that a text names; upper and lower case are the same."""
+    """Parse a consistency level, ignoring case."""
     match text.strip().lower():
         case "eventual" | "0" | "":
             return "eventual"
@@ -55,10 +55,10 @@ def count_needed(level: Level, voters: int) -> int:
 
 
 def is_enough(level: Level, holders: AbstractSet[int], voters: AbstractSet[int], own: int) -> bool:
-    """Return whether these nodes are enough.
+    """Whether the nodes that hold a write satisfy a consistency level.
 
-    Of the ``holders`` of the write only ``voters`` count, and ``own``, this node, does not count
-    for a number of *other* nodes.
+    Only ``holders`` that are ``voters`` count. A numeric level counts *other* nodes, so it
+    excludes ``own``, the id of this node.
     """
     present = holders & voters
     if isinstance(level, int):

@@ -1,4 +1,4 @@
-"""Defines the cursor of a peer or client that reads changes: the tokens of ``/sync/diff``.
+"""Defines the cursor of a peer or client that reads changes: ``/sync/diff`` tokens.
 
 A reader without a cursor gets a full listing. The cursor contains the position of the feed at the
 start of the listing. After the listing the reader follows the feed from that position, so it
@@ -10,14 +10,16 @@ misses no change that was made meanwhile.
     LIVE      in the listing of live entries, past ``key``; the listing began at ``seq``
     GRAVES    in the listing of tombstones, past ``key``; the listing began at ``seq``
 
-    printed      between nodes: base64url(msgpack [epoch, seq, phase, key])     no padding
-                 followed by . and a mark where it was given out under a filter
+A cursor has two encodings:
+
+    text         between nodes: base64url(msgpack [epoch, seq, phase, key])     no padding
+                 followed by . and a mark if it was issued under a filter
     hex token    in JSON, in place of a root: hex("aeorsync page 1" NUL, epoch u64, seq u64,
                  phase u8, key), big-endian; 66 digits or more, a root has 64
 
-A token is neither secret nor a proof: what its reader gets depends on the reader's own access.
-Text that is not a token of ours reads as None, and the reader has to start again. So does a reader
-whose token has another epoch.
+A token is not secret and grants nothing. The results depend on the reader's own access. An invalid
+token parses as None, and the reader must start over. A reader whose token has a different epoch
+must also start over.
 """
 
 import base64

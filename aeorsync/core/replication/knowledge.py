@@ -1,20 +1,22 @@
-"""Decides when all nodes may forget a deletion, from what each node knows.
+"""Decides when all nodes may drop a tombstone, based on what each node has received.
 
-*Knowledge* is a vector: for each incarnation the highest n up to which the node has taken in every
-version. A node that knows a dot holds its version, or one that replaced it, or has forgotten the
-version together with all other nodes.
+*Knowledge* is a vector. For each incarnation, it holds the highest n up to which the node has
+received every version. A node that knows a dot holds that version or a successor, or has dropped
+the version together with all other nodes.
 
-A tombstone may be forgotten when no node is left that could bring back the deleted version:
+A tombstone may be dropped once no node could resurrect the deleted version. All of these
+conditions must hold:
 
-1. it is older than the retention time, and we know everything its writer had seen;
-2. every member that was not removed has *acknowledged* it: published knowledge that has its dots;
-3. we know everything that those members knew when they published.
+1. The tombstone is older than the retention time, and we know everything its writer had seen.
+2. Every current member has *acknowledged* it, by publishing knowledge that covers its dots.
+3. We know everything that those members knew when they published.
 
-Rule 3 makes rule 2 safe against members that we do not know yet. A node records another one as a
-member before it exchanges entries with it. So if an acknowledging member ever passed the deleted
-version on, it has a record of the receiver, and by rule 3 we have that record, too.
+Rule 3 makes rule 2 safe against members that we do not know yet. A node records another node as a
+member before it exchanges entries with it. If an acknowledging member ever forwarded the deleted
+version, it therefore has a record of the receiver, and by rule 3 we have that record too.
 
-A member that takes only a part learns no knowledge; it is asked instead (`cluster.members.polls`).
+A member that replicates only some paths acquires no knowledge. It is polled instead
+(`cluster.members.polls`).
 """
 
 from collections.abc import Collection, Mapping
@@ -29,7 +31,8 @@ Knowledge: TypeAlias = Mapping[int, int]
 """Highest n known of each incarnation."""
 
 MAX_KNOWLEDGE = 100_000
-"""Incarnations in published knowledge. A node with more publishes none; tombstones are kept."""
+"""Maximum incarnations in published knowledge. A node with more publishes nothing, so tombstones
+are retained."""
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True):

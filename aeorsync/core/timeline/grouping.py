@@ -1,17 +1,17 @@
-"""Groups changes into the entries of a timeline, and finds bursts of damage.
+"""Groups changes into timeline entries, and detects bursts of damage.
 
 A *step* holds the changes of one commit. An entry is a run of steps, so entries never overlap, and
-the millisecond before an entry is a point to restore to.
+the millisecond before an entry is a restore point.
 
 A *burst* is a run of harmful changes by one author, without a pause of `PAUSE_MS`, that affects
-enough files (`_is_damage`). It becomes one entry, with all else that happened meanwhile. Its start
-matters most, so good work just before it is separated in two cases:
+enough files (`_is_damage`). It forms one entry, together with all other changes during that time.
+The start of a burst matters most, so legitimate work just before it is split off in two cases:
 
-- Most files on one side of a point are overwritten or deleted on the other side, too. Then the
-  earlier side wrote what the later one destroyed (`_best_cut`).
+- Most files on one side of a point are also overwritten or deleted on the other side. The earlier
+  part then wrote the versions that the later part destroyed (`_best_cut`).
 - The burst only deletes, and a few edits precede it.
 
-The remaining steps form entries by author, of at most `LONGEST_MS`.
+The remaining steps form entries by author, each lasting at most `LONGEST_MS`.
 """
 
 from bisect import bisect_left, bisect_right
@@ -164,10 +164,10 @@ def _split(run: list[Step], file_count: int) -> Iterator[tuple[list[Step], bool]
 
 
 def _best_cut(run: Sequence[Step]) -> int | None:
-    """Return the index before which most files get the versions that the rest destroys.
+    """Return the index that best separates writing files from destroying them later.
 
-    Of equally good ones it is the last. None if at most half of the files on the smaller side
-    are also on the other one.
+    The last of equally good indexes wins. The result is None if at most half of the files on the
+    smaller side also occur on the other side.
     """
     if len(run) == 1 or not _destroys_twice(run):
         return None
@@ -257,7 +257,10 @@ def _ordinary(steps: Sequence[Step]) -> Iterator[Group]:
 
 
 def _cut_after_arrivals(run: Sequence[Step]) -> list[Group]:
-    """Return the entries of a run, newest first: one ends before its own new files are changed."""
+    """Split a run into entries, newest first.
+
+    An entry ends before a step that changes a file which the entry added or restored.
+    """
     starts: list[int] = [0]
     arrived: set[bytes] = set()
     for at, step in enumerate(run):

@@ -1,6 +1,6 @@
-"""Checks whether a tree keeps the rules of `core.tree.merkle`, one tree node at a time.
+"""Validates a tree against the rules of `core.tree.merkle`, one node at a time.
 
-The same rules hold for a tree on our disk and for one that a peer sends.
+The same rules apply to local trees and to trees received from peers.
 """
 
 from collections.abc import Iterator

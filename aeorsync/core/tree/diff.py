@@ -1,18 +1,18 @@
 """Finds the differences between two trees without reading the nodes they share.
 
-`diff` compares two trees whose nodes are here. The nodes of a peer's tree have to be requested.
+`diff` compares two local trees. The nodes of a peer's tree must be requested.
 
-A `Descent` goes down the peer's tree from its root. It lists the nodes it needs next; the caller
-requests them and hands them in. Each node is compared with our own tree: a subtree that we hold
-too is skipped, the children of any other node are requested next, and the keys of a leaf are
-compared. All nodes needed at a time are requested together, so a descent takes about as many
-exchanges as the peer's tree has levels, and reads O(differences * height) nodes. It uses neither a
-clock nor a network. Our tree may change between two steps: each reported difference was one at the
-time of the comparison.
+A `Descent` traverses the peer's tree from its root. It lists the nodes that it needs next, and the
+caller requests them and passes them in. Each node is compared with the local tree. A subtree that
+also exists locally is skipped, the children of any other node are requested next, and the keys of
+a leaf are compared. All pending nodes are requested together, so a descent takes about one round
+trip per level of the peer's tree, and reads O(differences * height) nodes. It uses neither a clock
+nor a network. The local tree may change between two steps. Each reported difference existed at the
+time of its comparison.
 
-The peer may lie. So each node is checked against its name, and by `core.tree.check`. What passes
-is part of the one tree that has this root. Names are hashes and levels decrease, so a descent
-always ends.
+The peer is not trusted. Each node is verified against its id and by `core.tree.check`, so an
+accepted node belongs to the only tree that has this root. Ids are hashes and levels decrease, so a
+descent always terminates.
 """
 
 from bisect import bisect_left, bisect_right
@@ -50,7 +50,7 @@ def diff(
     Never descends where both trees hold the same node, nor to keys up to ``after``:
     O(differences * height) reads.
     """
-    # What is left of each tree, from right to left: subtrees, and at level 0 items.
+    # The unvisited parts of each tree, from right to left: subtrees, or items at level 0.
     left, right = [(_ROOT_LEVEL, b"", old)], [(_ROOT_LEVEL, b"", new)]
     while left or right:
         old_level, old_key, was = left[-1] if left else _END
@@ -74,7 +74,7 @@ def diff(
 
 
 def _parts(node: Node, after: bytes) -> list[tuple[int, bytes, bytes]]:
-    """Return level, key, and value or child id of what a node has past a key, right to left."""
+    """Return (level, key, value or child id) for the items after a key, right to left."""
     first = bisect_right(node.keys, after) if after else 0
     values = map(child_id, node.values) if node.level else node.values
     return [*zip(repeat(node.level), node.keys, values, strict=False)][first:][::-1]
@@ -103,7 +103,7 @@ class LocalTree:
         return node.keys[0]
 
     def only(self, start: bytes, stop: bytes | None) -> Iterator[Difference]:
-        """The items of ours with start <= key < stop, as differences that the peer lacks."""
+        """Yield local items with start <= key < stop, as differences that the peer lacks."""
         return ((key, value, None) for key, value in scan(self.root, self.read, start, stop))
 
 
@@ -212,7 +212,7 @@ def _compare(node: Node, position: TreePosition, ours: LocalTree) -> Iterator[Di
 def _around(
     positions: list[TreePosition], held: list[bytes | None], ours: LocalTree
 ) -> Iterator[Difference]:
-    """Yield the items of our tree that lie beside the nodes that both trees hold."""
+    """Yield the local items that lie outside the subtrees that both trees share."""
     for position, first in zip(positions, held, strict=True):
         if first is not None:
             yield from ours.only(position.start, first)

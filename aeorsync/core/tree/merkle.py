@@ -90,10 +90,10 @@ def edit(
     edits: dict[bytes, bytes | None],
     ahead: Mapping[bytes, Leaf] | None = None,
 ) -> EditResult:
-    """Set (bytes) and remove (None) keys; removing an absent key changes nothing.
+    """Set keys (bytes values) and remove keys (None). Removing an absent key is a no-op.
 
-    Cost is O(edits * height), whatever the size of the tree. Leaves that were cut ``ahead`` are
-    used where they fit; the result is the same with any, or none.
+    The cost is O(edits * height), regardless of the size of the tree. ``ahead`` holds precomputed
+    leaves, which are used where they fit. They never affect the result.
     """
     if not edits:
         return EditResult(root, {}, set(), {})

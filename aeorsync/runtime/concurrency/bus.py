@@ -5,10 +5,10 @@
             if batch.lagged: ...        # some were dropped: read the feed from where you stopped
             for event in batch.events: ...
 
-The bus only wakes listeners; the feed on disk is the source of truth. When a listener falls
-behind, the bus drops its queue and marks it as lagged, and the listener reads the feed. So a slow
-listener needs no memory and delays no other. Events that it receives afterwards may be in the part
-of the feed that it has read; their numbers in the feed tell.
+The bus only wakes listeners. The feed on disk is the source of truth. When a listener falls
+behind, the bus drops its queue and marks it as lagged, and the listener reads the feed. A slow
+listener therefore uses no memory and does not delay others. Later events may duplicate feed rows
+that the listener has already read. Their feed sequence numbers identify such duplicates.
 """
 
 import asyncio
@@ -105,9 +105,10 @@ class Bus(Generic[T]):
 
     @contextlib.contextmanager
     def listen(self, limit: int = MAX_QUEUE) -> Iterator[Listener[T]]:
-        """Yield a listener for what is published from now on.
+        """Yield a listener that receives all events published from now on.
 
-        When more than ``limit`` events wait, at least 1, the listener counts as lagged.
+        The listener is marked as lagged when more than ``limit`` events are queued. ``limit`` must
+        be at least 1.
         """
         listener: Listener[T] = Listener(limit)
         if self._closed:

@@ -1,6 +1,6 @@
-"""Reports changes in folders, by the three system calls of Linux' inotify.
+"""Reports changes in folders through the three inotify system calls of Linux.
 
-The numbers are those of ``<sys/inotify.h>``. `available` is false on systems without inotify.
+The constants come from ``<sys/inotify.h>``. `available` is false on systems without inotify.
 """
 
 import ctypes
@@ -59,9 +59,9 @@ def open_queue() -> int:
 
 
 def watch(queue: int, folder: int, mask: Mask) -> int:
-    """Watch a folder that is held open, and return its number; the same one when repeated.
+    """Watch an open folder and return its watch descriptor, which is stable across calls.
 
-    Raises `OSError` (ENOSPC) when the user watches as many folders as the system allows.
+    Raises `OSError` (ENOSPC) if the user has reached the system's watch limit.
     """
     return _call("inotify_add_watch", queue, f"/proc/self/fd/{folder}".encode(), int(mask))
 
