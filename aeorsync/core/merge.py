@@ -90,18 +90,18 @@ def visible_versions(entry: Entry) -> Visible:
     # Drop overruled versions before duplicates, because only one of two versions with the same
     # state may be overruled. Only a strictly higher stamp overrules, so there are no cycles and at
     # least one version remains.
-    standing: list[Version] = []
+    remaining: list[Version] = []
     for version in ranked:
         for other in ranked:
             if other.stamp > version.stamp and _overrules(other, version):
                 break
         else:
-            if not any(is_same_state(version, better) for better in standing):
-                standing.append(version)
+            if not any(is_same_state(version, better) for better in remaining):
+                remaining.append(version)
     # This rule ignores stamps, so it runs last and considers only the remaining versions.
-    if any(map(_has_content, standing)):
-        standing = [version for version in standing if not _is_new_and_empty(version)]
-    return Visible(standing[0], tuple(standing[1:]))
+    if any(map(_has_content, remaining)):
+        remaining = [version for version in remaining if not _is_new_and_empty(version)]
+    return Visible(remaining[0], tuple(remaining[1:]))
 
 
 def _has_content(version: Version) -> bool:
@@ -201,7 +201,7 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
     """
     if version.deleted or version.kind == Kind.DIRECTORY:
         return False
-    is_heir = False
+    has_successor = False
     # This check runs for every write. Most calls return here, at a live successor.
     for successor in after.versions:
         if covers(successor.vector, version.dot):
@@ -211,8 +211,8 @@ def _was_deleted_unread(version: Version, after: Entry) -> bool:
                 or _has_same_content_and_metadata(version, successor)
             ):
                 return False
-            is_heir = True
-    return is_heir
+            has_successor = True
+    return has_successor
 
 
 def _is_continued(version: Version, others: Sequence[Version], after: Entry) -> bool:
