@@ -70,8 +70,8 @@ def media_type(stored_type: str) -> str:
 
 def close(stored_type: str, closed_to: int) -> str:
     """Return the stored media type with the read bits ``closed_to`` removed as well."""
-    everybody = closed(stored_type) | closed_to
-    return _marked(stored_type, everybody) if everybody else stored_type
+    closed_bits = closed(stored_type) | closed_to
+    return _marked(stored_type, closed_bits) if closed_bits else stored_type
 
 
 def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
