@@ -187,9 +187,9 @@ class _Layout:
                 if partition not in held
             ]
             if ranks:
-                *_, heir = min(ranks)
-                self.holders[partition].append(heir)
-                self.held[heir].add(partition)
+                *_, successor = min(ranks)
+                self.holders[partition].append(successor)
+                self.held[successor].add(partition)
 
     def _fill(self, node_id: int) -> bool:
         """Move copies from the fullest nodes to one that has fewer; return whether any moved."""
@@ -197,32 +197,32 @@ class _Layout:
         before = len(mine)
         if max(map(len, self.held.values())) - before <= 1:
             return False
-        givers = [(-len(held), one) for one, held in self.held.items()]
-        heapify(givers)
-        while givers and -givers[0][0] - len(mine) > 1:
-            load, giver = givers[0]
-            fits = self.held[giver] - mine
-            if self._zones[giver] != self._zones[node_id]:
-                fits = {one for one in fits if self._may_move(one, giver, node_id)}
+        sources = [(-len(held), one) for one, held in self.held.items()]
+        heapify(sources)
+        while sources and -sources[0][0] - len(mine) > 1:
+            load, source = sources[0]
+            fits = self.held[source] - mine
+            if self._zones[source] != self._zones[node_id]:
+                fits = {one for one in fits if self._may_move(one, source, node_id)}
             if fits:
                 self._move(
-                    min(fits, key=lambda one: _rendezvous_score(node_id, one)), giver, node_id
+                    min(fits, key=lambda one: _rendezvous_score(node_id, one)), source, node_id
                 )
-                heapreplace(givers, (load + 1, giver))
+                heapreplace(sources, (load + 1, source))
             else:
-                heappop(givers)
+                heappop(sources)
         return len(mine) > before
 
-    def _move(self, partition: int, giver: int, taker: int) -> None:
+    def _move(self, partition: int, source: int, target: int) -> None:
         holders = self.holders[partition]
-        holders[holders.index(giver)] = taker
-        self.held[giver].remove(partition)
-        self.held[taker].add(partition)
+        holders[holders.index(source)] = target
+        self.held[source].remove(partition)
+        self.held[target].add(partition)
 
-    def _may_move(self, partition: int, giver: int, taker: int) -> bool:
+    def _may_move(self, partition: int, source: int, target: int) -> bool:
         """Whether the move would keep the copies of a partition in at least as many zones."""
-        others = {self._zones[one] for one in self.holders[partition] if one != giver}
-        return self._zones[taker] not in others or self._zones[giver] in others
+        others = {self._zones[one] for one in self.holders[partition] if one != source}
+        return self._zones[target] not in others or self._zones[source] in others
 
     def _holders_sharing_zone(self, holders: Sequence[int]) -> list[int]:
         """Return the holders that share their zone with another holder."""
