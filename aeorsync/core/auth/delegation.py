@@ -33,32 +33,32 @@ _MINUTE_MS = 60_000
 _DAY_MINUTES = 1440
 
 
-def inherit(record: KeyRecord, maker: KeyRecord | None) -> KeyRecord:
+def inherit(record: KeyRecord, parent_key: KeyRecord | None) -> KeyRecord:
     """Return the record of a new key, within the limits of the key it is made with.
 
-    ``maker`` is None for root without a key. Raises `DeniedError` if the new key would inherit
+    ``parent_key`` is None for root without a key. Raises `DeniedError` if the new key would inherit
     more than `MAX_BOUNDS` lists of rules.
     """
-    if maker is None:
+    if parent_key is None:
         return record
-    changes: dict[str, object] = {"made_by": maker.key_id}
-    if maker.is_limited:
-        lists = (*maker.bounds, maker.rules)
+    changes: dict[str, object] = {"made_by": parent_key.key_id}
+    if parent_key.is_limited:
+        lists = (*parent_key.bounds, parent_key.rules)
         bounds = tuple(dict.fromkeys(rules for rules in lists if rules))
         if len(bounds) > MAX_BOUNDS:
             raise DeniedError(f"a key cannot be limited by more than {MAX_BOUNDS} others")
         changes["bounds"] = bounds
-        changes["expires_at"] = min(record.expires_at, maker.expires_at)
-    if maker.user_id != ROOT:
-        changes["leans_on_user"] = maker.leans_on_user or not maker.is_limited
+        changes["expires_at"] = min(record.expires_at, parent_key.expires_at)
+    if parent_key.user_id != ROOT:
+        changes["leans_on_user"] = parent_key.leans_on_user or not parent_key.is_limited
     return msgspec.structs.replace(record, **changes)
 
 
-def check_inherited_match_cost(record: KeyRecord, maker: KeyRecord) -> None:
+def check_inherited_match_cost(record: KeyRecord, parent_key: KeyRecord) -> None:
     """Reject new rules that, together with inherited rules, are too expensive to match."""
     own = [Glob.parse(rule.glob) for rule in record.rules]
     if any(glob.weight for glob in own):
-        inherited = dict.fromkeys(rule for rules in (*maker.bounds, maker.rules) for rule in rules)
+        inherited = dict.fromkeys(rule for rules in (*parent_key.bounds, parent_key.rules) for rule in rules)
         try:
             check_match_cost([*own, *(Glob.parse(rule.glob) for rule in inherited)])
         except BadRequestError as error:
