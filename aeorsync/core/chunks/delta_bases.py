@@ -38,14 +38,14 @@ def find_replaced(
     ``old`` and ``new`` are the references of the file. ``wanted`` holds the ids that need bases.
     Each id gets at most `MAX_BASES` bases. A chunk that replaced nothing is omitted.
     """
-    places = {name: at for at, (name, _) in enumerate(old)}
-    kept = {name for name, _ in new} & places.keys()
+    old_index = {name: at for at, (name, _) in enumerate(old)}
+    kept = {name for name, _ in new} & old_index.keys()
     found: dict[bytes, tuple[bytes, ...]] = {}
     for start, stop in _runs(new, kept):
         run = new[start:stop]
         length = sum(size for _, size in run)
-        behind = places[new[start - 1][0]] + 1 if start else 0
-        before = places[new[stop][0]] if stop < len(new) else len(old)
+        behind = old_index[new[start - 1][0]] + 1 if start else 0
+        before = old_index[new[stop][0]] if stop < len(new) else len(old)
         # Where the old chunks would lie in the run, counted from its start and from its end.
         ahead = list(_spans(old, range(behind, len(old)), kept, length))
         back = list(_spans(old, range(before - 1, -1, -1), kept, length))
