@@ -57,16 +57,16 @@ def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
 
     ``described`` holds the signature of each old chunk, as returned by `chunk_signature`.
     """
-    places: dict[tuple[int, bytes], int] = {}
+    offsets: dict[tuple[int, bytes], int] = {}
     offset = 0
     for size, mark in _PART.iter_unpack(b"".join(described)):
-        places.setdefault((size, mark), offset)
+        offsets.setdefault((size, mark), offset)
         offset += size
     steps: list[bytes] = []
     # `done` bytes are covered; the last copy, `length` bytes from `place`, is not in `steps` yet.
     done = place = length = 0
     for start, size, mark in _parts(plain):
-        found = places.get((size, mark))
+        found = offsets.get((size, mark))
         if found is None:
             continue
         if start != done or found != place + length:
