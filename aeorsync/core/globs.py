@@ -44,7 +44,7 @@ MAX_EXPANDED = 4096  # symbols of one glob, braces expanded
 MAX_EXPANDED_ALL = 16_384  # symbols in a set; worst case 0.1 ms per byte of a path
 
 MAX_WEIGHT = 4096  # limit for user-supplied globs; worst case 1 ms for a 250-byte path
-_LOOSE = 64
+_WILDCARD_WEIGHT = 64
 """Weight of a `?` or of brackets after a star. Each may double the number of RE2 states."""
 
 _SLASH, _STAR, _STARS = b"/", b"*", b"**"
@@ -341,7 +341,7 @@ def _weight(symbols: _Symbols) -> int:
         elif star == _STAR and symbol == _SLASH:
             star = b""
         elif star:
-            weight += _LOOSE if symbol.startswith(b"[") else 1
+            weight += _WILDCARD_WEIGHT if symbol.startswith(b"[") else 1
     return weight
 
 
