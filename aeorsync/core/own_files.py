@@ -30,16 +30,16 @@ _DATABASES: Final = frozenset(
 _NODE: Final = _DATABASES | {"packs", "signing.key", "lock"}
 """A data folder has at least two of these names, even if it is damaged or incomplete."""
 _LEDGER: Final = frozenset({"ledger.sqlite3", "ledger.sqlite3.lock"})
-_NOTE: Final = "note.json"
+_STATUS_FILE: Final = "note.json"
 _RECORD: Final = frozenset(
-    {_NOTE, "running", *(f"ledger.sqlite3{x}" for x in ("", "-wal", "-shm"))}
+    {_STATUS_FILE, "running", *(f"ledger.sqlite3{x}" for x in ("", "-wal", "-shm"))}
 )
 """The state files of a folder that never had a sync pass, so its ledger has no lock."""
 _NOTED: Final = re.compile(rb'\{"local":"/.*","url":"http')
 MEMBERS: Final = _NODE | _LEDGER
 """The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
-NAMES: Final = (MEMBERS | _KEYS | {"search.sqlite3", _NOTE}) - {"packs", "lock"}
+NAMES: Final = (MEMBERS | _KEYS | {"search.sqlite3", _STATUS_FILE}) - {"packs", "lock"}
 """Without one of these names, neither `classify_folder` nor `classify_file` finds anything."""
 _SEED: Final = rb"[A-Za-z0-9+/]{43}="
 _SIGNING_KEY: Final = re.compile(_SEED + rb"\s+check [0-9a-f]{16}\s*\Z")
@@ -73,7 +73,7 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     """
     if _LEDGER.issubset(names):
         return OwnFileKind.LEDGER
-    if _NOTE in names and _RECORD.issuperset(names) and _NOTED.match(head(_NOTE)):
+    if _STATUS_FILE in names and _RECORD.issuperset(names) and _NOTED.match(head(_STATUS_FILE)):
         return OwnFileKind.LEDGER
     found = _NODE.intersection(names)
     if len(found) > 1 and (
