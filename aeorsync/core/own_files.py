@@ -35,7 +35,7 @@ _RECORD: Final = frozenset(
     {_STATUS_FILE, "running", *(f"ledger.sqlite3{x}" for x in ("", "-wal", "-shm"))}
 )
 """The state files of a folder that never had a sync pass, so its ledger has no lock."""
-_NOTED: Final = re.compile(rb'\{"local":"/.*","url":"http')
+_STATUS_FILE_START: Final = re.compile(rb'\{"local":"/.*","url":"http')
 MEMBERS: Final = _NODE | _LEDGER
 """The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
@@ -73,7 +73,7 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     """
     if _LEDGER.issubset(names):
         return OwnFileKind.LEDGER
-    if _STATUS_FILE in names and _RECORD.issuperset(names) and _NOTED.match(head(_STATUS_FILE)):
+    if _STATUS_FILE in names and _RECORD.issuperset(names) and _STATUS_FILE_START.match(head(_STATUS_FILE)):
         return OwnFileKind.LEDGER
     found = _NODE.intersection(names)
     if len(found) > 1 and (
