@@ -31,7 +31,7 @@ _NODE: Final = _DATABASES | {"packs", "signing.key", "lock"}
 """A data folder has at least two of these names, even if it is damaged or incomplete."""
 _LEDGER: Final = frozenset({"ledger.sqlite3", "ledger.sqlite3.lock"})
 _STATUS_FILE: Final = "note.json"
-_RECORD: Final = frozenset(
+_STATE_FILES: Final = frozenset(
     {_STATUS_FILE, "running", *(f"ledger.sqlite3{x}" for x in ("", "-wal", "-shm"))}
 )
 """The state files of a folder that never had a sync pass, so its ledger has no lock."""
@@ -73,7 +73,7 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     """
     if _LEDGER.issubset(names):
         return OwnFileKind.LEDGER
-    if _STATUS_FILE in names and _RECORD.issuperset(names) and _STATUS_FILE_START.match(head(_STATUS_FILE)):
+    if _STATUS_FILE in names and _STATE_FILES.issuperset(names) and _STATUS_FILE_START.match(head(_STATUS_FILE)):
         return OwnFileKind.LEDGER
     found = _NODE.intersection(names)
     if len(found) > 1 and (
