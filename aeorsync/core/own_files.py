@@ -27,7 +27,7 @@ SQLITE: Final = b"SQLite format 3\0"
 _DATABASES: Final = frozenset(
     {"meta.sqlite3", "meta.sqlite3.moved", "foreign.sqlite3", "ledger.sqlite3"}
 )
-_NODE: Final = _DATABASES | {"packs", "signing.key", "lock"}
+_DATA_FOLDER_NAMES: Final = _DATABASES | {"packs", "signing.key", "lock"}
 """A data folder has at least two of these names, even if it is damaged or incomplete."""
 _LEDGER: Final = frozenset({"ledger.sqlite3", "ledger.sqlite3.lock"})
 _STATUS_FILE: Final = "note.json"
@@ -36,7 +36,7 @@ _STATE_FILES: Final = frozenset(
 )
 """The state files of a folder that never had a sync pass, so its ledger has no lock."""
 _STATUS_FILE_START: Final = re.compile(rb'\{"local":"/.*","url":"http')
-MEMBERS: Final = _NODE | _LEDGER
+MEMBERS: Final = _DATA_FOLDER_NAMES | _LEDGER
 """The names in a directory that `classify_folder` examines."""
 _KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
 NAMES: Final = (MEMBERS | _KEYS | {"search.sqlite3", _STATUS_FILE}) - {"packs", "lock"}
@@ -75,7 +75,7 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
         return OwnFileKind.LEDGER
     if _STATUS_FILE in names and _STATE_FILES.issuperset(names) and _STATUS_FILE_START.match(head(_STATUS_FILE)):
         return OwnFileKind.LEDGER
-    found = _NODE.intersection(names)
+    found = _DATA_FOLDER_NAMES.intersection(names)
     if len(found) > 1 and (
         any(head(name).startswith(SQLITE) for name in sorted(found & _DATABASES))
         or ("signing.key" in found and classify_file("signing.key", head) is not None)
