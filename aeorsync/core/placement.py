@@ -40,7 +40,7 @@ _MASK: Final = 0xFFFF_FFFF
 
 
 _DIGITS: Final = 16
-_DRAWN: Final = 8
+_SCORE_SIZE: Final = 8
 
 
 def partition_of(path: TreePath) -> int:
@@ -274,10 +274,10 @@ def _swaps(
 
 def _rendezvous_score(node_id: int, partition: int) -> bytes:
     """Return the rendezvous score of a node for a partition. Lower scores are preferred."""
-    start = _DRAWN * partition
-    return _draws(node_id)[start : start + _DRAWN]
+    start = _SCORE_SIZE * partition
+    return _draws(node_id)[start : start + _SCORE_SIZE]
 
 
 @lru_cache(2048)
 def _draws(node_id: int) -> bytes:
-    return hasher().update(str(node_id).encode()).digest(_DRAWN * PARTITIONS)
+    return hasher().update(str(node_id).encode()).digest(_SCORE_SIZE * PARTITIONS)
