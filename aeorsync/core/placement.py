@@ -275,9 +275,9 @@ def _swaps(
 def _rendezvous_score(node_id: int, partition: int) -> bytes:
     """Return the rendezvous score of a node for a partition. Lower scores are preferred."""
     start = _SCORE_SIZE * partition
-    return _draws(node_id)[start : start + _SCORE_SIZE]
+    return _rendezvous_scores(node_id)[start : start + _SCORE_SIZE]
 
 
 @lru_cache(2048)
-def _draws(node_id: int) -> bytes:
+def _rendezvous_scores(node_id: int) -> bytes:
     return hasher().update(str(node_id).encode()).digest(_SCORE_SIZE * PARTITIONS)
