@@ -235,7 +235,7 @@ class _Layout:
             owned: dict[int, list[int]] = {one: [] for one in self.held}
             for partition, holders in enumerate(self.holders):
                 owned[holders[0]].append(partition)
-            swaps = _swaps(owned, self.holders)
+            swaps = _find_owner_swaps(owned, self.holders)
             if not swaps:
                 return
             for partition, owner in swaps:
@@ -244,7 +244,7 @@ class _Layout:
                 holders[0], holders[at] = owner, holders[0]
 
 
-def _swaps(
+def _find_owner_swaps(
     owned: Mapping[int, Sequence[int]], holders: Sequence[Sequence[int]]
 ) -> list[tuple[int, int]]:
     """Return a chain of owner changes that moves a partition from a busiest node.
