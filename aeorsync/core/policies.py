@@ -89,7 +89,7 @@ def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:
     return not {*writers} <= gone
 
 
-OPEN: Final = PathPolicy()
+DEFAULT_POLICY: Final = PathPolicy()
 """The effective policy if no folder sets any field."""
 
 
@@ -115,7 +115,7 @@ class PolicyTable:
         self.all: Final = dict(sorted(applied.items()))
         self._at: dict[TreePath, PathPolicy] = {}
         for folder, policy in self.all.items():  # sorted, so those above come first
-            above = OPEN if folder == ROOT else self.at(parent(folder))
+            above = DEFAULT_POLICY if folder == ROOT else self.at(parent(folder))
             copies = above.copies if policy.copies is None else policy.copies
             self._at[folder] = PathPolicy(
                 above.consistency if policy.consistency is None else policy.consistency,
@@ -131,13 +131,13 @@ class PolicyTable:
     def at(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""
         if not self._at:
-            return OPEN
+            return DEFAULT_POLICY
         path = _composed(path)
         while path != ROOT:
             if path in self._at:
                 return self._at[path]
             path = parent(path)
-        return self._at.get(ROOT, OPEN)
+        return self._at.get(ROOT, DEFAULT_POLICY)
 
     def stated_folder(self, folder: TreePath) -> TreePath:
         """Return a folder in the Unicode form in which its policy was set, if it has one."""

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.core.policies import (
-    OPEN,
+    DEFAULT_POLICY,
     PathPolicy,
     Policy,
     PolicyTable,
@@ -39,8 +39,8 @@ def test_each_field_is_inherited_from_the_nearest_folder_that_sets_it() -> None:
 def test_policy_does_not_affect_sibling_folders() -> None:
     known = table(a={"conflicts": "newest"})
     for path in ("/", "/ab", "/b/a", "/a.txt"):
-        assert known.at(path) == OPEN
-    assert PolicyTable().at(TreePath("/a")) == OPEN
+        assert known.at(path) == DEFAULT_POLICY
+    assert PolicyTable().at(TreePath("/a")) == DEFAULT_POLICY
 
 
 def test_root_policy_applies_to_all_paths() -> None:

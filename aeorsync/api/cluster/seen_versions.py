@@ -44,7 +44,7 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import to_key
-from aeorsync.core.policies import OPEN, PathPolicy
+from aeorsync.core.policies import DEFAULT_POLICY, PathPolicy
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Dot, Entry, Vector, Version, covers
 from aeorsync.core.write_rights import EVERYTHING
@@ -255,7 +255,7 @@ def _statuses(
 
 
 def version_status(
-    entry: Entry | None, dot: Dot, context: Vector, known: Knowledge, policy: PathPolicy = OPEN
+    entry: Entry | None, dot: Dot, context: Vector, known: Knowledge, policy: PathPolicy = DEFAULT_POLICY
 ) -> VersionStatus:
     """Return the status of a version.
 

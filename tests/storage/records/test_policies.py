@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.paths import TreePath
-from aeorsync.core.policies import OPEN
+from aeorsync.core.policies import DEFAULT_POLICY
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.records import policies as module
 from aeorsync.storage.records.policies import POLICIES, Policies
@@ -19,13 +19,13 @@ A = TreePath("/a")
 
 def test_policy_change_applies_immediately_and_keeps_omitted_options(node: Repository) -> None:
     known = Policies(node)
-    assert known.at(A) == OPEN
+    assert known.at(A) == DEFAULT_POLICY
     known.change(A, {"consistency": "quorum"}).result()
     known.change(A, {"conflicts": "newest", "writers": (7,)}).result()
     assert known.at(A) == Policies(node).at(A)
     assert (known.at(A).consistency, known.at(A).conflicts) == ("quorum", "newest")
     known.remove(A).result()
-    assert known.at(A) == OPEN
+    assert known.at(A) == DEFAULT_POLICY
     with pytest.raises(NotFoundError):
         known.remove(A).result()
 
@@ -74,7 +74,7 @@ def test_copies_and_zones_are_stored_and_can_be_reset_to_all(node: Repository) -
     known.change(A, {"copies": "all", "zones": ()}).result()
     read = Policies(node)
     assert (read.at("/b").copies, read.at("/b").zones) == (2, ("attic",))
-    assert read.at(A) == OPEN
+    assert read.at(A) == DEFAULT_POLICY
 
 
 def test_number_of_policies_is_limited(node: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
