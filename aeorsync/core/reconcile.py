@@ -143,7 +143,7 @@ def reconcile_after_rollback(
     versions that the client has seen and is kept alongside the others.
     """
     if local == remote:
-        return _equal(local)
+        return _decide_equal_states(local)
     if local is not None and remote is not None and Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
     return _apply_policy(_push_local_state(local), policy)
@@ -170,7 +170,7 @@ def _decide(
     agreed: State | None, local: State | None, remote: State | None, direction: Direction
 ) -> Decision:
     if local == remote:
-        return _NOTHING if local == agreed else _equal(local)
+        return _NOTHING if local == agreed else _decide_equal_states(local)
     if local == agreed:
         return Decision(Verb.DELETE_LOCAL) if remote is None else _DOWNLOAD
     if remote == agreed:
@@ -182,7 +182,7 @@ def _decide(
     return _edited(agreed, local, remote)
 
 
-def _equal(both: State | None) -> Decision:
+def _decide_equal_states(both: State | None) -> Decision:
     return Decision(Verb.FORGET if both is None else Verb.RECORD)
 
 
