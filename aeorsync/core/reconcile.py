@@ -178,7 +178,7 @@ def _decide(
     if local is None or remote is None:
         return _decide_one_side_deleted(local)
     if is_same(local, remote):
-        return _touched(agreed, local, remote, direction)
+        return _decide_same_content(agreed, local, remote, direction)
     return _edited(agreed, local, remote)
 
 
@@ -195,7 +195,7 @@ def _decide_one_side_deleted(local: State | None) -> Decision:
     return _DOWNLOAD if local is None else Decision(Verb.UPLOAD, Base.NOTHING)
 
 
-def _touched(agreed: State | None, local: State, remote: State, direction: Direction) -> Decision:
+def _decide_same_content(agreed: State | None, local: State, remote: State, direction: Direction) -> Decision:
     """Handle equal content with different times or executable bits."""
     if agreed is None:
         ours = direction is Direction.PUSH
