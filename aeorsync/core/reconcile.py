@@ -179,7 +179,7 @@ def _decide(
         return _decide_one_side_deleted(local)
     if is_same(local, remote):
         return _decide_same_content(agreed, local, remote, direction)
-    return _edited(agreed, local, remote)
+    return _decide_different_content(agreed, local, remote)
 
 
 def _decide_equal_states(both: State | None) -> Decision:
@@ -206,7 +206,7 @@ def _decide_same_content(agreed: State | None, local: State, remote: State, dire
     return Decision(Verb.UPLOAD, Base.REMOTE) if ours else _DOWNLOAD
 
 
-def _edited(agreed: State | None, local: State, remote: State) -> Decision:
+def _decide_different_content(agreed: State | None, local: State, remote: State) -> Decision:
     """Handle different content when neither side equals the synced state."""
     if Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
