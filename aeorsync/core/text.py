@@ -29,12 +29,12 @@ def decode_text(data: bytes) -> str:
     try:
         text = body.decode(encoding)
     except UnicodeDecodeError as error:
-        raise _refused(body[: error.start].decode(encoding, "ignore")) from error
+        raise _encoding_error(body[: error.start].decode(encoding, "ignore")) from error
     if "\0" in text:
-        raise _refused(text)
+        raise _encoding_error(text)
     return text
 
 
-def _refused(readable: str) -> BadRequestError:
+def _encoding_error(readable: str) -> BadRequestError:
     line = readable.partition("\0")[0].count("\n") + 1
     return BadRequestError(f"line {line} is not UTF-8 text; save the file as UTF-8")
