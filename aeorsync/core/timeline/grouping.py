@@ -81,12 +81,12 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Gr
     for burst in reversed(_merged(_bursts(steps, file_count))):
         first = bisect_left(steps, burst.began, key=time_of)
         after = bisect_right(steps, burst.ended, key=time_of)
-        yield from _ordinary(steps[after:stop])
+        yield from _ordinary_groups(steps[after:stop])
         # Renamed files count twice if they were also overwritten, which is stronger evidence.
         harm = max(burst.harms, key=lambda one: burst.harms[one] * (1 + (one == "renamed")))
         yield Group(steps[first:after], harm, burst.has_known_start)
         stop = first
-    yield from _ordinary(steps[:stop])
+    yield from _ordinary_groups(steps[:stop])
 
 
 def _steps(changes: Iterable[FileChange]) -> list[Step]:
@@ -236,7 +236,7 @@ def _merged(bursts: Iterable[_Burst]) -> list[_Burst]:
 # Other entries
 
 
-def _ordinary(steps: Sequence[Step]) -> Iterator[Group]:
+def _ordinary_groups(steps: Sequence[Step]) -> Iterator[Group]:
     """Yield the entries for steps outside of bursts, newest first."""
     run: list[Step] = []
     authors: set[int] = set()
