@@ -78,7 +78,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Gr
     """Yield the entries for the changes in a directory of ``file_count`` files, newest first."""
     steps = _steps(changes)
     stop = len(steps)
-    for burst in reversed(_merged(_bursts(steps, file_count))):
+    for burst in reversed(_merge_overlapping(_bursts(steps, file_count))):
         first = bisect_left(steps, burst.began, key=time_of)
         after = bisect_right(steps, burst.ended, key=time_of)
         yield from _ordinary_groups(steps[after:stop])
@@ -221,7 +221,7 @@ def _without_leading_edits(run: list[Step], steps: Sequence[Step], file_count: i
     return run[first:] if only_deletes else run
 
 
-def _merged(bursts: Iterable[_Burst]) -> list[_Burst]:
+def _merge_overlapping(bursts: Iterable[_Burst]) -> list[_Burst]:
     """Return bursts in order of time; those that overlap become one."""
     merged: list[_Burst] = []
     for burst in sorted(bursts, key=lambda one: one.began):
