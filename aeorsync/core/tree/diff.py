@@ -164,7 +164,7 @@ class Descent:
         for position, first in zip(positions, held, strict=True):
             if first is None:
                 self._want(position, position.level or 0)
-        return _around(positions, held, ours)
+        return _items_around_shared_nodes(positions, held, ours)
 
     def _want(self, position: TreePosition, level: int) -> None:
         if position.name in self._level_of:
@@ -209,7 +209,7 @@ def _compare(node: Node, position: TreePosition, ours: LocalTree) -> Iterator[Di
         here = next(mine, None)
 
 
-def _around(
+def _items_around_shared_nodes(
     positions: list[TreePosition], held: list[bytes | None], ours: LocalTree
 ) -> Iterator[Difference]:
     """Yield the local items that lie outside the subtrees that both trees share."""
