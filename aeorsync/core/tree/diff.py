@@ -156,7 +156,7 @@ class Descent:
         position = self._wanted[self._level_of.pop(name)].pop(name)
         node = check_node(body, position)
         if node.level == 0:
-            return _compare(node, position, ours)
+            return _compare_leaf(node, position, ours)
         return self._enter(children(position, node), ours)
 
     def _enter(self, positions: list[TreePosition], ours: LocalTree) -> Iterator[Difference]:
@@ -189,7 +189,7 @@ def check_node(body: bytes, position: TreePosition) -> Node:
     return node
 
 
-def _compare(node: Node, position: TreePosition, ours: LocalTree) -> Iterator[Difference]:
+def _compare_leaf(node: Node, position: TreePosition, ours: LocalTree) -> Iterator[Difference]:
     """Compare a leaf with the same range of keys in our tree."""
     stop = None if position.is_edge else node.keys[-1] + b"\0"
     mine = scan(ours.root, ours.read, position.start, stop)
