@@ -72,7 +72,7 @@ class Leaf(msgspec.Struct, frozen=True, gc=False):
 
 def precompute_leaves(items: Mapping[bytes, bytes]) -> dict[bytes, Leaf]:
     """Precompute for `edit` the leaves that the items would form alone, by first key."""
-    work = _Work(lambda _: EMPTY_NODE)
+    work = _EditState(lambda _: EMPTY_NODE)
     cutter = _Cutter(0, work)
     for key, value in sorted(items.items()):
         cutter.add(key, value)  # the rest after the last cut is no leaf yet
@@ -97,11 +97,11 @@ def edit(
     """
     if not edits:
         return EditResult(root, {}, set(), {})
-    work = _Work(read)
+    work = _EditState(read)
     if len(edits) <= _MAX_FAST_PATH_EDITS:
         with suppress(_NewCutsError):
             return work.done(_edit_within(root, sorted(edits.items()), work)[0])
-        work = _Work(read)
+        work = _EditState(read)
     top = work.node(root).level
     changes = dict(sorted(edits.items()))
     level = 0
@@ -113,7 +113,7 @@ def edit(
 
 
 @dataclass(slots=True)
-class _Work:
+class _EditState:
     """Nodes made and replaced so far in one edit."""
 
     read: Reader
@@ -153,7 +153,7 @@ class _NewCutsError(Exception):
 
 
 def _edit_within(
-    name: bytes, edits: Sequence[tuple[bytes, bytes | None]], work: _Work
+    name: bytes, edits: Sequence[tuple[bytes, bytes | None]], work: _EditState
 ) -> tuple[bytes, int]:
     """Apply a few edits that move no node boundary, which is true of most single edits.
 
@@ -205,7 +205,7 @@ def _edit_level(
     root: bytes,
     level: int,
     edits: dict[bytes, bytes | None],
-    work: _Work,
+    work: _EditState,
     ahead: Mapping[bytes, Leaf],
 ) -> dict[bytes, bytes | None]:
     """Re-cut the nodes of one level that ``edits`` touch; returns the parents' edits."""
@@ -262,7 +262,7 @@ def _merge_into(
 class _Cutter:
     """Cuts a stream of ascending items into nodes by the two rules."""
 
-    def __init__(self, level: int, work: _Work) -> None:
+    def __init__(self, level: int, work: _EditState) -> None:
         self._level = level
         self._work = work
         self._keys: list[bytes] = []
@@ -316,7 +316,7 @@ class _Cutter:
 class _Cursor:
     """Walks the nodes of one level of the old tree, left to right."""
 
-    def __init__(self, root: bytes, level: int, key: bytes, work: _Work) -> None:
+    def __init__(self, root: bytes, level: int, key: bytes, work: _EditState) -> None:
         self._work = work
         self._path: list[tuple[Node, int]] = []
         self.name = root
@@ -345,7 +345,7 @@ class _Cursor:
         self.node = self._work.read(self.name)
 
 
-def _stack(top: int, items: dict[bytes, bytes | None], work: _Work) -> bytes:
+def _stack(top: int, items: dict[bytes, bytes | None], work: _EditState) -> bytes:
     """Build levels above ``top`` until one has a single node; returns its id."""
     refs = {key: ref for key, ref in items.items() if ref is not None}
     level = top
@@ -361,7 +361,7 @@ def _stack(top: int, items: dict[bytes, bytes | None], work: _Work) -> bytes:
     return child_id(next(iter(refs.values())))
 
 
-def _collapse(root: bytes, work: _Work) -> bytes:
+def _collapse(root: bytes, work: _EditState) -> bytes:
     """Drop roots with a single child, so the root is the lowest level with one node."""
     node = work.node(root)
     while node.level and len(node.keys) == 1:
