@@ -99,7 +99,7 @@ def edit(
         return EditResult(root, {}, set(), {})
     work = _EditState(read)
     if len(edits) <= _MAX_FAST_PATH_EDITS:
-        with suppress(_NewCutsError):
+        with suppress(_BoundaryMovedError):
             return work.done(_edit_within(root, sorted(edits.items()), work)[0])
         work = _EditState(read)
     top = work.node(root).level
@@ -148,7 +148,7 @@ class _EditState:
         return EditResult(root, self.bodies, self.dropped, self.made)
 
 
-class _NewCutsError(Exception):
+class _BoundaryMovedError(Exception):
     """An edit may move a cut between two nodes."""
 
 
@@ -157,14 +157,14 @@ def _edit_within(
 ) -> tuple[bytes, int]:
     """Apply a few edits that move no node boundary, which is true of most single edits.
 
-    Returns the id of the new node and the change in its item count. Raises `_NewCutsError` if a
+    Returns the id of the new node and the change in its item count. Raises `_BoundaryMovedError` if a
     boundary may move, in which case `_edit_level` must apply the edits.
     """
     node = work.node(name)
     work.dropped.add(name)
     keys, values = node.keys, node.values.copy()
     if not keys or edits[-1][0] > keys[-1]:
-        raise _NewCutsError
+        raise _BoundaryMovedError
     if node.level:
         first = more = 0
         while first < len(edits):
@@ -184,15 +184,15 @@ def _edit_within(
             values[at] = value
         elif value is not None:
             if is_boundary(0, key):
-                raise _NewCutsError
+                raise _BoundaryMovedError
             keys.insert(at, key)
             values.insert(at, value)
         elif is_there:
             if at == len(keys) - 1:
-                raise _NewCutsError
+                raise _BoundaryMovedError
             del keys[at], values[at]
     if keys != node.keys and (is_capped(node.keys) or is_capped(keys)):
-        raise _NewCutsError
+        raise _BoundaryMovedError
     return work.add(Node(0, keys, values)), len(keys) - len(node.keys)
 
 
