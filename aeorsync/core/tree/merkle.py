@@ -108,7 +108,7 @@ def edit(
     while level <= top and changes:
         changes = _edit_level(root, level, changes, work, {} if level else ahead or {})
         level += 1
-    new_root = _stack(top, changes, work) if level > top else root
+    new_root = _build_upper_levels(top, changes, work) if level > top else root
     return work.done(_collapse(new_root, work))
 
 
@@ -345,7 +345,7 @@ class _Cursor:
         self.node = self._work.read(self.name)
 
 
-def _stack(top: int, items: dict[bytes, bytes | None], work: _EditState) -> bytes:
+def _build_upper_levels(top: int, items: dict[bytes, bytes | None], work: _EditState) -> bytes:
     """Build levels above ``top`` until one has a single node; returns its id."""
     refs = {key: ref for key, ref in items.items() if ref is not None}
     level = top
