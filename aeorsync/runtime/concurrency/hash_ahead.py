@@ -14,7 +14,7 @@ MIN_BACKGROUND_BYTES: Final = 1 << 20
 MAX_BACKGROUND_FILES: Final = 4
 """The maximum number of files hashed in the background concurrently, because their bytes stay in
 memory meanwhile. Additional files are hashed in the calling thread."""
-_turns = threading.BoundedSemaphore(MAX_BACKGROUND_FILES)
+_background_slots = threading.BoundedSemaphore(MAX_BACKGROUND_FILES)
 
 
 class HasherAhead:
@@ -26,7 +26,7 @@ class HasherAhead:
     def __init__(self) -> None:
         """Prepare to hash a file."""
         self._hasher = hasher()
-        self._has_turn = _turns.acquire(blocking=False)
+        self._has_turn = _background_slots.acquire(blocking=False)
         self._hashing: tuple[Sequence[Buffer], Future[None]] | None = None
 
     def __enter__(self) -> Self:
@@ -35,7 +35,7 @@ class HasherAhead:
     def __exit__(self, *_: object) -> None:
         self._wait()
         if self._has_turn:
-            _turns.release()
+            _background_slots.release()
 
     def update(self, pieces: Sequence[Buffer]) -> None:
         """Add the next bytes, in order; they must not change any more."""
