@@ -17,7 +17,7 @@ from typing import Final, Protocol, Self
 
 from aeorsync.core.hashing import Buffer
 
-TURN: Final = 4 << 20
+MAX_BYTES_PER_ROUND: Final = 4 << 20
 """Bytes that a thread writes before it is free for other work."""
 _MORE: Final = getattr(socket, "MSG_MORE", 0)
 """Tells the system to send these bytes together with the next ones."""
@@ -63,7 +63,7 @@ class SocketWriter:
                 return False
             self.sent += written
             left = left[written:]
-        return self.sent < TURN
+        return self.sent < MAX_BYTES_PER_ROUND
 
     def take_file(self, head: bytes, file: int, at: int, size: int) -> int:
         """Send ``head`` followed by a range of a file, without reading the file.

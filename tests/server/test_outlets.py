@@ -142,7 +142,7 @@ def test_socket_writer_keeps_unsent_bytes_and_yields_after_its_quota() -> None:
         assert not basin.take(b"nobody is there")
         assert basin.rest == b"nobody is there"
     ours.close()
-    with patch.object(socket_writer, "TURN", 10):
+    with patch.object(socket_writer, "MAX_BYTES_PER_ROUND", 10):
         ours, client = socket.socketpair()
         with SocketWriter(ours.fileno()) as basin:
             assert [
