@@ -85,7 +85,7 @@ class SocketWriter:
         return done
 
 
-class Outlets(Protocol):
+class SocketWriterProvider(Protocol):
     """Provides a writer once no other data is queued, or None if that is impossible."""
 
     def __call__(
@@ -99,4 +99,4 @@ class Outlets(Protocol):
 
 
 EXTENSION: Final = "aeorsync.outlets"
-"""Name of the ASGI extension in which the server offers `Outlets`."""
+"""Name of the ASGI extension in which the server offers `SocketWriterProvider`."""

@@ -130,7 +130,7 @@ class Sender:
 
     @asynccontextmanager
     async def outlets(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
-        """Implement `runtime.socket_writer.Outlets`, for responses with a known length."""
+        """Implement `runtime.socket_writer.SocketWriterProvider`, for responses with a known length."""
         outlet = await self._outlet(is_light=is_light)
         if outlet is None:
             yield None

@@ -34,7 +34,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.versions import Content
 from aeorsync.runtime import bridge
-from aeorsync.runtime.socket_writer import EXTENSION, ByteSink, Outlets
+from aeorsync.runtime.socket_writer import EXTENSION, ByteSink, SocketWriterProvider
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.limits import MIB
 
@@ -62,7 +62,7 @@ class Source(Protocol):
     """Writes a response body incrementally."""
 
     is_ended: bool
-    is_light: bool  # whether it does little besides writing; see `Outlets`
+    is_light: bool  # whether it does little besides writing; see `SocketWriterProvider`
 
     def pour(self, sink: ByteSink) -> None:
         """Write the next bytes to ``sink``, until it is full or the body ends. Blocking.
@@ -183,7 +183,7 @@ class FileResponse(Response):
             gone.cancel()
 
     async def _send_all(
-        self, node: Node, pieces: Source, gone: "asyncio.Task[None]", send: Send, outlets: Outlets
+        self, node: Node, pieces: Source, gone: "asyncio.Task[None]", send: Send, outlets: SocketWriterProvider
     ) -> None:
         body: Buffer = self._first
         while not gone.done():
