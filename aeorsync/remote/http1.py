@@ -19,7 +19,7 @@ import httptools
 import httpx
 
 from aeorsync.remote.proxies import Proxy
-from aeorsync.runtime.long_body import GATHER_S, GATHERED, LongBody
+from aeorsync.runtime.long_body import GATHER_S, BODY_BLOCK_SIZE, LongBody
 from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 
 MAX_BUFFERED: Final = MIB
@@ -209,7 +209,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             return
         if self._non_body_bytes > MAX_HEAD:
             self.fail(httpx.RemoteProtocolError("the head of the answer is too long"))
-        elif self._left >= GATHERED:
+        elif self._left >= BODY_BLOCK_SIZE:
             self._rest = LongBody(self._left)
         self._pause()
         self._wake()

@@ -1,6 +1,6 @@
 """Buffers the remainder of a large request body of known length.
 
-The remainder needs no parsing. It is delivered in blocks of `GATHERED` bytes, because handling a
+The remainder needs no parsing. It is delivered in blocks of `BODY_BLOCK_SIZE` bytes, because handling a
 block costs the receivers much more than a socket read.
 """
 
@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from aeorsync.wire.limits import MIB
 
-GATHERED: Final = MIB
+BODY_BLOCK_SIZE: Final = MIB
 GATHER_S: Final = 0.05
 """Seconds after which a partly filled buffer is delivered."""
 
@@ -42,7 +42,7 @@ EXTENSION: Final = "aeorsync.lending"
 class LongBody:
     """The receive buffer for the remainder of one request body."""
 
-    def __init__(self, left: int, buffer_size: int = GATHERED) -> None:
+    def __init__(self, left: int, buffer_size: int = BODY_BLOCK_SIZE) -> None:
         """Expect ``left`` more bytes, and buffer up to ``buffer_size`` bytes at a time."""
         self.left = left  # bytes that have not arrived
         self.gather(buffer_size)

@@ -39,7 +39,7 @@ from aeorsync.api.web.problems import SILENT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
-from aeorsync.runtime.long_body import GATHERED, Lender, LongBody
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, Lender, LongBody
 from aeorsync.server.half_close import ResetWatcher
 from aeorsync.server.response import HTTP_1_0, Sender, date_field, end_by_reset
 from aeorsync.wire import limits
@@ -70,7 +70,7 @@ _HOST: Final = re.compile(
 LONG_BODY: Final = 256 * KIB
 """Bytes of a body that are worth a `BodyProtocol`."""
 SMALL_BUFFER: Final = 64 * KIB
-BUFFER_COST: Final = 2 * GATHERED
+BUFFER_COST: Final = 2 * BODY_BLOCK_SIZE
 """Memory of a large buffer, and of the bytes from it that wait for the application."""
 HELD_SECONDS: Final = 0.5
 
@@ -617,7 +617,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         lender = self._lender
         if lender is not None and not lender.should_save and lender.try_take(BUFFER_COST):
             self._owes = True
-            self._rest.gather(GATHERED)
+            self._rest.gather(BODY_BLOCK_SIZE)
 
     def _save(self) -> None:
         """Hand over what has arrived, and go on with a small buffer."""
