@@ -14,7 +14,7 @@ GATHER_S: Final = 0.05
 """Seconds after which a partly filled buffer is delivered."""
 
 
-class Lender(Protocol):
+class BodyMemoryBudget(Protocol):
     """The memory budget of the request that a body belongs to."""
 
     @property
@@ -31,7 +31,7 @@ class Lender(Protocol):
 class Lending(Protocol):
     """Tells the server which memory budget to charge for a request body."""
 
-    def __call__(self, lender: Lender) -> AbstractContextManager[None]:
+    def __call__(self, lender: BodyMemoryBudget) -> AbstractContextManager[None]:
         """Charge the body's memory to ``lender`` within this block."""
 
 

@@ -39,7 +39,7 @@ from aeorsync.api.web.problems import SILENT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
-from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, Lender, LongBody
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, BodyMemoryBudget, LongBody
 from aeorsync.server.half_close import ResetWatcher
 from aeorsync.server.response import HTTP_1_0, Sender, date_field, end_by_reset
 from aeorsync.wire import limits
@@ -132,7 +132,7 @@ class BoundedProtocol(HttpToolsProtocol):
         # Bytes of the body that have not arrived, if the head says how long it is.
         self._left = 0
         self._long_body: BodyProtocol | None = None
-        self._lender: long_body.Lender | None = None
+        self._lender: long_body.BodyMemoryBudget | None = None
         self._running: RequestResponseCycle | None = None  # `cycle` may wait behind it
         self._sender: Sender | None = None  # that of `_running`
         self._watcher: ResetWatcher | None = None
@@ -360,7 +360,7 @@ class BoundedProtocol(HttpToolsProtocol):
         super()._start_asgi_task(cycle, cast("Any", serve))
 
     @contextmanager
-    def _lending(self, lender: long_body.Lender) -> Iterator[None]:
+    def _lending(self, lender: long_body.BodyMemoryBudget) -> Iterator[None]:
         """Implement `runtime.long_body.Lending`."""
         self._lend(lender)
         try:
@@ -369,7 +369,7 @@ class BoundedProtocol(HttpToolsProtocol):
             if self._lender is lender:  # else the next request has begun
                 self._lend(None)
 
-    def _lend(self, lender: long_body.Lender | None) -> None:
+    def _lend(self, lender: long_body.BodyMemoryBudget | None) -> None:
         self._lender = lender
         if self._long_body is not None:
             self._long_body.borrow(lender)
@@ -582,7 +582,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         """Take the place of the connection's protocol until ``left`` more bytes have come."""
         self._connection = connection
         self._rest = LongBody(left, SMALL_BUFFER)
-        self._lender: Lender | None = None
+        self._lender: BodyMemoryBudget | None = None
         self._owes = False
         self._timer: asyncio.TimerHandle | None = None
         # When the last byte came, by the clock of the event loop.
@@ -607,7 +607,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         elif self._timer is None:
             self._timer = self._connection.loop.call_later(HELD_SECONDS, self._save)
 
-    def borrow(self, lender: Lender | None) -> None:
+    def borrow(self, lender: BodyMemoryBudget | None) -> None:
         """Get the memory for a large buffer from ``lender`` from now on; None to disable."""
         self._save()
         self._lender = lender
