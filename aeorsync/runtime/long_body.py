@@ -28,7 +28,7 @@ class BodyMemoryBudget(Protocol):
         """Release ``size`` reserved bytes."""
 
 
-class Lending(Protocol):
+class BudgetBinder(Protocol):
     """Tells the server which memory budget to charge for a request body."""
 
     def __call__(self, lender: BodyMemoryBudget) -> AbstractContextManager[None]:
@@ -36,7 +36,7 @@ class Lending(Protocol):
 
 
 EXTENSION: Final = "aeorsync.lending"
-"""The key in ``scope["extensions"]`` under which the aeorsync server stores a `Lending`."""
+"""The key in ``scope["extensions"]`` under which the aeorsync server stores a `BudgetBinder`."""
 
 
 class LongBody:

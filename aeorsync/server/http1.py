@@ -361,7 +361,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     @contextmanager
     def _lending(self, lender: long_body.BodyMemoryBudget) -> Iterator[None]:
-        """Implement `runtime.long_body.Lending`."""
+        """Implement `runtime.long_body.BudgetBinder`."""
         self._lend(lender)
         try:
             yield
