@@ -22,7 +22,7 @@ With 16 threads, that wasted 76 MiB in half an hour of mixed load."""
 
 MMAP_THRESHOLD: Final = 8 << 20
 """Largest allocation in bytes that comes from a heap; larger ones come from the system."""
-SPARE: Final = 32 << 20
+TRIM_THRESHOLD: Final = 32 << 20
 """Free bytes that each heap may keep instead of returning them to the system."""
 
 THRESHOLDS: Final = (20_000, 20, 50)
@@ -59,7 +59,7 @@ def keep_spare() -> bool:
 
     Returns whether the C library supports it.
     """
-    return _set(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set(_M_TRIM_THRESHOLD, SPARE)
+    return _set(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set(_M_TRIM_THRESHOLD, TRIM_THRESHOLD)
 
 
 def release_memory(*, also_old: bool = False) -> None:
