@@ -26,7 +26,7 @@ for _name in _hidden:
 HANDLER_NAME: Final = "aeorsync"
 
 # These libraries log every request they make, with its URL, or every event they send.
-_CHATTY: Final = ("httpcore", "httpx", "sse_starlette", "uvicorn.error")
+_VERBOSE_LOGGERS: Final = ("httpcore", "httpx", "sse_starlette", "uvicorn.error")
 _BRING_HANDLERS: Final = ("uvicorn", "uvicorn.access", "uvicorn.error")
 
 
@@ -90,7 +90,7 @@ def _route(formatter: logging.Formatter, target: TextIO, level: int) -> None:
         logger = logging.getLogger(name)
         logger.handlers.clear()
         logger.propagate = True
-    for name in _CHATTY:
+    for name in _VERBOSE_LOGGERS:
         logging.getLogger(name).setLevel(max(level, logging.WARNING))
 
 
