@@ -73,7 +73,11 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     """
     if _LEDGER.issubset(names):
         return OwnFileKind.LEDGER
-    if _STATUS_FILE in names and _STATE_FILES.issuperset(names) and _STATUS_FILE_START.match(head(_STATUS_FILE)):
+    if (
+        _STATUS_FILE in names
+        and _STATE_FILES.issuperset(names)
+        and _STATUS_FILE_START.match(head(_STATUS_FILE))
+    ):
         return OwnFileKind.LEDGER
     found = _DATA_FOLDER_NAMES.intersection(names)
     if len(found) > 1 and (

@@ -195,7 +195,9 @@ def _decide_one_side_deleted(local: State | None) -> Decision:
     return _DOWNLOAD if local is None else Decision(Verb.UPLOAD, Base.NOTHING)
 
 
-def _decide_same_content(agreed: State | None, local: State, remote: State, direction: Direction) -> Decision:
+def _decide_same_content(
+    agreed: State | None, local: State, remote: State, direction: Direction
+) -> Decision:
     """Handle equal content with different times or executable bits."""
     if agreed is None:
         ours = direction is Direction.PUSH

@@ -19,7 +19,7 @@ import httptools
 import httpx
 
 from aeorsync.remote.proxies import Proxy
-from aeorsync.runtime.long_body import GATHER_S, BODY_BLOCK_SIZE, LongBody
+from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, GATHER_S, LongBody
 from aeorsync.wire.limits import KIB, MAX_HEAD, MIB
 
 MAX_BUFFERED: Final = MIB

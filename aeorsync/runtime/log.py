@@ -27,7 +27,7 @@ HANDLER_NAME: Final = "aeorsync"
 
 # These libraries log every request they make, with its URL, or every event they send.
 _VERBOSE_LOGGERS: Final = ("httpcore", "httpx", "sse_starlette", "uvicorn.error")
-_BRING_HANDLERS: Final = ("uvicorn", "uvicorn.access", "uvicorn.error")
+_LOGGERS_WITH_HANDLERS: Final = ("uvicorn", "uvicorn.access", "uvicorn.error")
 
 
 def get_logger(name: str) -> FilteringBoundLogger:
@@ -86,7 +86,7 @@ def _route(formatter: logging.Formatter, target: TextIO, level: int) -> None:
     root.setLevel(level)
     # With a full disk behind stderr, do not print a traceback for every line that fails.
     logging.raiseExceptions = False
-    for name in _BRING_HANDLERS:
+    for name in _LOGGERS_WITH_HANDLERS:
         logger = logging.getLogger(name)
         logger.handlers.clear()
         logger.propagate = True

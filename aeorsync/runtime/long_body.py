@@ -1,7 +1,7 @@
 """Buffers the remainder of a large request body of known length.
 
-The remainder needs no parsing. It is delivered in blocks of `BODY_BLOCK_SIZE` bytes, because handling a
-block costs the receivers much more than a socket read.
+The remainder needs no parsing. It is delivered in blocks of `BODY_BLOCK_SIZE` bytes, because
+handling a block costs the receivers much more than a socket read.
 """
 
 from contextlib import AbstractContextManager

@@ -183,7 +183,12 @@ class FileResponse(Response):
             gone.cancel()
 
     async def _send_all(
-        self, node: Node, pieces: Source, gone: "asyncio.Task[None]", send: Send, outlets: SocketWriterProvider
+        self,
+        node: Node,
+        pieces: Source,
+        gone: "asyncio.Task[None]",
+        send: Send,
+        outlets: SocketWriterProvider,
     ) -> None:
         body: Buffer = self._first
         while not gone.done():

@@ -255,7 +255,11 @@ def _statuses(
 
 
 def version_status(
-    entry: Entry | None, dot: Dot, context: Vector, known: Knowledge, policy: PathPolicy = DEFAULT_POLICY
+    entry: Entry | None,
+    dot: Dot,
+    context: Vector,
+    known: Knowledge,
+    policy: PathPolicy = DEFAULT_POLICY,
 ) -> VersionStatus:
     """Return the status of a version.
 

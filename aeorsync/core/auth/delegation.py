@@ -36,8 +36,8 @@ _DAY_MINUTES = 1440
 def inherit(record: KeyRecord, parent_key: KeyRecord | None) -> KeyRecord:
     """Return the record of a new key, within the limits of the key it is made with.
 
-    ``parent_key`` is None for root without a key. Raises `DeniedError` if the new key would inherit
-    more than `MAX_BOUNDS` lists of rules.
+    ``parent_key`` is None for root without a key. Raises `DeniedError` if the new key would
+    inherit more than `MAX_BOUNDS` lists of rules.
     """
     if parent_key is None:
         return record
@@ -58,7 +58,9 @@ def check_inherited_match_cost(record: KeyRecord, parent_key: KeyRecord) -> None
     """Reject new rules that, together with inherited rules, are too expensive to match."""
     own = [Glob.parse(rule.glob) for rule in record.rules]
     if any(glob.weight for glob in own):
-        inherited = dict.fromkeys(rule for rules in (*parent_key.bounds, parent_key.rules) for rule in rules)
+        inherited = dict.fromkeys(
+            rule for rules in (*parent_key.bounds, parent_key.rules) for rule in rules
+        )
         try:
             check_match_cost([*own, *(Glob.parse(rule.glob) for rule in inherited)])
         except BadRequestError as error:

@@ -157,8 +157,8 @@ def _edit_within(
 ) -> tuple[bytes, int]:
     """Apply a few edits that move no node boundary, which is true of most single edits.
 
-    Returns the id of the new node and the change in its item count. Raises `_BoundaryMovedError` if a
-    boundary may move, in which case `_edit_level` must apply the edits.
+    Returns the id of the new node and the change in its item count. Raises `_BoundaryMovedError`
+    if a boundary may move, in which case `_edit_level` must apply the edits.
     """
     node = work.node(name)
     work.dropped.add(name)
