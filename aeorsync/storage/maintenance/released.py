@@ -36,8 +36,8 @@ class ReleasedFiles:
     ) -> None:
         """Start with the candidate files; see `mark_of`.
 
-        ``placement`` is the `Keeping.digest` from when their holders were determined. ``is_fresh``
-        returns whether the holders' confirmations are still valid.
+        ``placement`` is the `ContentPlacement.digest` from when their holders were determined.
+        ``is_fresh`` returns whether the holders' confirmations are still valid.
         """
         # The store's `PERMIT` value while this release is valid; empty if no permit is needed.
         self.permit = permit

@@ -59,7 +59,7 @@ class Placement:
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
         self._owed = _OWED.read(repository)
-        self.has_lost = MISSING.read(repository) is not None  # see `Keeping`
+        self.has_lost = MISSING.read(repository) is not None  # see `ContentPlacement`
         if self.has_lost:
             self.owe()
         # The `digest` from when this node last had all its assigned content; empty if that was all
@@ -71,11 +71,11 @@ class Placement:
 
     @property
     def is_limited(self) -> bool:
-        """See `Keeping`."""
+        """See `ContentPlacement`."""
         return self._policies.table.has_copies
 
     def keeps(self, key: bytes) -> bool:
-        """See `Keeping`."""
+        """See `ContentPlacement`."""
         share = self.share(key)
         if share is None:
             return True
@@ -103,12 +103,12 @@ class Placement:
         return self._node_id in self.leaving
 
     def is_limited_at(self, key: bytes) -> bool:
-        """See `Keeping`."""
+        """See `ContentPlacement`."""
         return self.share(key) is not None
 
     @property
     def owes(self) -> bool:
-        """See `Keeping`."""
+        """See `ContentPlacement`."""
         is_lifted = bool(self.whole_as) and not self.is_limited
         return self.owed is not None or is_lifted
 
@@ -120,7 +120,7 @@ class Placement:
         return self._owed
 
     def owe(self) -> None:
-        """See `Keeping`."""
+        """See `ContentPlacement`."""
         owed = b"%d" % randomness.bits(64)
         _OWED.write(self._repository, owed)
         self._owed = owed
@@ -168,7 +168,7 @@ class Placement:
         return Share(rule.copies, rule.zones, partition_of(path)) if rule.is_placed else None
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
-        """See `Keeping`."""
+        """See `ContentPlacement`."""
         share = self.share(to_key(path))
         if share is None:
             return None
