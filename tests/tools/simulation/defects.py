@@ -112,7 +112,7 @@ DEFECTS: dict[str, Defect] = {
     "records the cursor before it applies": lambda: patch(
         "tests.tools.simulation.small.run_cycle", _record_first
     ),
-    "forgets graves early": _patched(tombstones.TombstoneCollector, "tend", _forgets_early),
+    "forgets graves early": _patched(tombstones.TombstoneCollector, "collect", _forgets_early),
     "takes every writer to have seen all": _patched(Draft, "write", _write_as_if_all_was_seen),
     "mints on under an old incarnation": _patched(Draft, "_renew_incarnation", _keep_incarnation),
     "stamps by the wall clock alone": _patched(
@@ -140,7 +140,7 @@ DEFECTS: dict[str, Defect] = {
     "votes though it was put back": lambda: patch(
         "tests.tools.simulation.nodes.note_copy", lambda _: None
     ),
-    "moves data before the clocks agree": _patched(Link, "judge", lambda *_: True),
+    "moves data before the clocks agree": _patched(Link, "apply_clock_check", lambda *_: True),
     "confirms what another process drops": _patched(Holdings, "_end_release", _end_own_release),
     "leaves with what only it has": _patched(Handover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(
