@@ -52,7 +52,7 @@ class WaitingWriter:
         self._writers = writers
 
     def check(self, draft: Draft) -> None:
-        """See `Witness.check`; after a QuorumError the operation changes nothing."""
+        """See `ChangeObserver.check`; after a QuorumError the operation changes nothing."""
         voters = self._writers.voters
         keys = list(draft.edited)
         if self._level_at is not None:
