@@ -65,7 +65,7 @@ class WaitingWriter:
             self.gaps = {voters.unsure}
 
     def note(self, seq: int) -> None:
-        """See `Witness.note`."""
+        """See `ChangeObserver.note`."""
         self.seq = max(self.seq, seq)
 
 
