@@ -1,6 +1,6 @@
-"""A process works only with the folder of the bucket that its node has.
+"""Tests that a process uses only its own node's bucket folder.
 
-A copy of the database that runs beside the real one takes nothing from it.
+A copy of the database that runs beside the original must not delete the original's data.
 """
 
 from pathlib import Path
@@ -60,14 +60,14 @@ def test_a_process_begins_without_the_bucket_but_removes_nothing_and_tells_why(
 def test_two_nodes_never_share_a_folder_and_a_database_that_waits_for_its_dump_stays_empty(
     place: Place,
 ) -> None:
-    place.start(place.schema())  # all that it has is in the database
+    place.start(place.schema())  # all of its data is in the database
     with pytest.raises(CorruptError, match=r"of another node.*restore it here"):
         place.open(node=8)
     assert place.count("pg_tables WHERE schemaname = current_schema") == 0
 
 
 def test_a_folder_without_a_name_in_it_is_known_by_its_packs(place: Place) -> None:
-    keep(place.open(), LARGE)  # as an older version filled it, or a rule of the bucket left it
+    keep(place.open(), LARGE)  # as left by an older version or a bucket lifecycle rule
     assert "node/7" not in place.objects("node")
     with pytest.raises(CorruptError, match="of another node"):
         place.open(place.schema())
@@ -111,7 +111,7 @@ def copy(place: Place) -> str:
 
 
 def twin(place: Place) -> str:
-    """Copy it so that nothing tells where it was, as the clone of a machine with its name."""
+    """Copy the database without its recorded location, like a clone with the same name."""
     with psycopg.connect(made := copy(place), autocommit=True) as db:
         db.execute("DELETE FROM notes WHERE name = 'home'")
     return made
@@ -127,13 +127,13 @@ def remove_marks(place: Place, said: str) -> None:
 
 
 def mark_again(*stores: SharedStore) -> None:
-    """Let an hour pass for processes that run."""
+    """Write the next hourly mark for each running process."""
     for store in stores:
         store._claim.mark()
 
 
 def throw_away(store: SharedStore) -> None:
-    """Remove the large file as garbage, and let the days pass after which its pack goes."""
+    """Sweep the large file and let its pack's retention period expire."""
     store.sweep((), [LARGE.id], 1 << 62)
     for aging in ("made = now() - interval '2 hours'", "dead = now() - interval '8 days'"):
         store._postgres.rows(f"UPDATE packs SET {aging} RETURNING 1")  # noqa: S608
@@ -225,7 +225,7 @@ def test_twins_know_of_each_other_and_remove_nothing_until_a_person_ends_the_dou
     other = place.start(twin(place))
     for store in (real, other):
         mark_again(store)
-        assert "another copy" in store.held_back  # without asking the bucket again
+        assert "another copy" in store.held_back  # without another request to the bucket
     for store in (real, other):
         assert "another copy" in store.objection()
         throw_away(store)

@@ -1,4 +1,4 @@
-"""A shared store keeps and gives all text, in whatever encoding its database was made."""
+"""Tests that a shared store works with any database encoding and commit default."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -64,7 +64,7 @@ def test_what_is_answered_is_on_disk_whatever_the_database_does_by_default(
 
 @pytest.fixture(params=["SQL_ASCII", "LATIN1", "UTF8"])
 def conninfo(request: pytest.FixtureRequest, postgres: Server) -> Iterator[str]:
-    """A database in one encoding; a process that was started with another one uses it."""
+    """Yield the connection string of a new database with the given encoding."""
     name = f"in_{request.param.lower()}"
     with psycopg.connect(postgres.conninfo, autocommit=True) as db:
         db.execute(

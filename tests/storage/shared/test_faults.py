@@ -1,4 +1,4 @@
-"""What a shared store rests on may break at any moment; nothing is lost, and all goes on."""
+"""Tests that a shared store survives database, bucket and process failures."""
 
 import threading
 import time
@@ -200,7 +200,7 @@ def test_a_view_that_was_open_while_its_process_was_taken_for_dead_is_no_damage(
 
 
 def takes_over(store: SharedStore) -> None:
-    """Once the server has seen the caretaker's connection go, long before its lease ends."""
+    """Wait until the store becomes leader, long before the old lease would expire."""
     for _ in range(200):
         if store.beat("http://other") is None:
             return
@@ -229,7 +229,7 @@ def test_a_failover_changes_no_caretaker(place: Place, monkeypatch: pytest.Monke
     other._wall = clock = FakeClock()
     with closing(one.news()), closing(other.news()):
         assert one.beat("http://one") is None
-    # All connections are lost at once, and the caretaker is the last to come back.
+    # All connections are lost together, and the leader is the last to reconnect.
     with closing(other.news()):
         assert other.beat("http://other") == "http://one"
         with closing(one.news()):

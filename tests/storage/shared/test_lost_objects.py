@@ -1,4 +1,4 @@
-"""What the bucket lacks is lost only if the bucket itself says so, and may then come again."""
+"""Tests that an object counts as lost only if the bucket itself reports it missing."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -31,7 +31,7 @@ class World:
         self.place, self.bucket = place, place.enter_context(S3Server(folder / "bucket"))
 
     def start(self) -> Repository:
-        """Begin as one more process."""
+        """Start another process."""
         endpoint, _, name = self.bucket.url.rpartition("/")
         where = SharedPlace(self.place.conninfo, endpoint, name, keys=("id", "secret"))
         return self.place.enter_context(
@@ -39,13 +39,13 @@ class World:
         )
 
     def lose(self, prefix: str = "packs") -> None:
-        """Remove objects behind the back of all."""
+        """Delete objects directly from the bucket."""
         for key in self.bucket.keys(prefix):
             self.bucket.file_of(key).unlink()
 
     @contextmanager
     def another_bucket(self) -> Iterator[None]:
-        """An empty bucket of the same name stands in the place of the real one."""
+        """Temporarily replace the bucket with an empty one of the same name."""
         kept = {key: self.bucket.file_of(key).read_bytes() for key in self.bucket.keys("")}
         self.lose("")
         yield
@@ -61,7 +61,7 @@ def world(tmp_path: Path, place: Place) -> World:
 
 @patch.object(manifest, "INLINE", 2)  # the list of its chunks is a chunk, too
 def save(repository: Repository, body: bytes = FILM) -> None:
-    """Do as an upload of ``/film`` does, up to its 201."""
+    """Upload and commit ``/film`` as the API does."""
     upload = repository.upload()
     for at in range(0, len(body), 1 << 18):
         upload.feed(body[at : at + (1 << 18)])

@@ -1,4 +1,4 @@
-"""How a shared store is reached."""
+"""Tests for connecting to the database and the bucket of a shared store."""
 
 import threading
 from pathlib import Path
@@ -34,7 +34,7 @@ def test_the_name_of_a_bucket_may_be_a_part_of_that_of_its_host(
     keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
     place = SharedPlace("", "http://store.test", "pictures", "folder")
     with S3Server(tmp_path / "s3") as server:
-        # The server is its own proxy, so nobody has to find it by a made-up name.
+        # The server acts as its own proxy, so the made-up host name needs no DNS lookup.
         monkeypatch.setenv("http_proxy", server.url.removesuffix("/bucket"))
         for style, names in (("true", ["folder/a"]), ("", ["folder/a", "pictures/folder/a"])):
             chosen = with_s3_environment(place, keys | {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": style})

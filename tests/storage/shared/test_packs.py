@@ -1,4 +1,4 @@
-"""Stores packs as objects in a bucket: many chunks each, written once and never changed."""
+"""Tests for storing and reading immutable packs in a bucket."""
 
 import random
 from collections.abc import Callable
@@ -75,7 +75,7 @@ def test_a_pack_that_is_read_in_order_comes_in_large_blocks() -> None:
 
 
 def _answer(status: str, code: str) -> str:
-    """What obstore tells of a bucket that refuses."""
+    """Return obstore's error text for a rejected request."""
     return (
         "Generic S3 error: Error performing GET https://s3/bucket in 10.9ms - Server returned"
         f' non-2xx status code: {status}: <?xml version="1.0"?><Error><Code>{code}</Code></Error>'
@@ -108,7 +108,7 @@ def test_a_bucket_that_refuses_is_told_from_one_that_does_not_answer_or_lacks_a_
 
 
 class Busy(threads.Threads):
-    """All threads have other work."""
+    """A worker pool that never starts its jobs."""
 
     def submit(self, call: Callable[[], Any]) -> "Future[Any]":
         del call

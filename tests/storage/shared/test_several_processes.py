@@ -55,7 +55,7 @@ def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
 def test_who_asks_knows_what_others_did_before(place: Place) -> None:
     one, other, heard = place.process(), place.process(), list[bytes]()
     other.listen(lambda committed: heard.extend(row.key for row in committed.changes))
-    other.recheck_trees().result()  # the one it began with would learn of a write, too
+    other.recheck_trees().result()  # its initial recheck would also pick up a write
     for name in ("/0", "/1", "/2"):
         write(one, name)
         assert name not in files(other)
@@ -118,7 +118,7 @@ def test_a_process_that_stands_still_holds_up_nobody_and_drops_nothing_that_othe
     one.flush()
 
     def stand_still_and_sweep() -> None:
-        write(other, "/film")  # once the server has taken the turn from the first one
+        write(other, "/film")  # once the server has released the first one's write lock
         one.store.sweep([other.head.root], [chunk_id(b"/film")], 1 << 60)
 
     with pytest.raises(UnavailableError):

@@ -1,4 +1,4 @@
-"""A bucket may be slow, silent or full; whoever does not need it at once notices nothing."""
+"""Tests for buckets that are slow, unresponsive, full or behind a proxy."""
 
 import os
 import resource
@@ -29,7 +29,7 @@ def calls(url: str) -> Bucket:
 
 @contextmanager
 def taking(rate: float) -> Iterator[tuple[str, list[int]]]:
-    """A server that takes so many bytes a second, or nothing after the first ones."""
+    """Run a server that reads ``rate`` bytes per second, or stalls if ``rate`` is 0."""
     got: list[int] = []
     with socket.socket() as server:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)

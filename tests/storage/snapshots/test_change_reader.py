@@ -1,4 +1,4 @@
-"""The reader of changes never claims to know more than it has read, whichever node wrote."""
+"""Tests that the change reader's horizon never claims changes that it has not read."""
 
 import random
 import sys

@@ -46,7 +46,7 @@ class Writer:
 
 @pytest.fixture
 def ada(node, clock) -> Writer:
-    """Has uploaded twelve files, a second ago."""
+    """Return a writer that uploaded twelve files a second ago."""
     writer = Writer(node, clock)
     writer.write(NAMES, "good")
     clock.now += 1000

@@ -1,4 +1,4 @@
-"""Whatever happened to a path since, a restore to a moment makes it what readers saw then."""
+"""Tests that a point-in-time restore gives each path the content it had then."""
 
 import pytest
 
@@ -26,7 +26,7 @@ from tests.support.repositories import do, exchange, files, memory_repository, p
 
 
 def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -> None:
-    """Rename something as the API does it, or as a synced folder tells of it."""
+    """Rename as the API does or, with ``by_hand``, as a synced folder reports it."""
     if not by_hand:
         do(node, rename, source, target)
         return
@@ -46,7 +46,7 @@ def later(clock: FakeClock) -> int:
 def go_back(
     node: Repository, when_ms: int, path: str = "/", access: Access = EVERYTHING
 ) -> tuple[list[PathDifference], int]:
-    """Restore a path; return what was different, and the moment before."""
+    """Restore a path. Return the differences and the time just before the restore."""
 
     def operation(draft):
         before = draft.begin_ms() - 1

@@ -1,4 +1,4 @@
-"""Snapshots, as the tree has them."""
+"""Tests for the snapshot records in the tree."""
 
 import msgspec
 import pytest

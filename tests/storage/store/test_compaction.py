@@ -1,4 +1,4 @@
-"""Space is given back, and no reader meets a wrong byte or a missing one meanwhile."""
+"""Tests that compaction frees space without disturbing readers."""
 
 import os
 import threading
@@ -31,7 +31,7 @@ from tests.storage.stores import (
 
 CHUNKS = [chunk(b"%04d" % number * 500) for number in range(40)]
 KEPT, FRESH = CHUNKS[:10], chunk(b"on its way" * 100)
-IN_THE_FIRST = 16 + 45 + 100  # behind the heads of the pack and of its first record
+IN_THE_FIRST = 16 + 45 + 100  # past the pack header and the first record header
 
 
 @pytest.fixture

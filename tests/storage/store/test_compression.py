@@ -1,4 +1,4 @@
-"""Chunks are compressed where that pays, and checked whenever they are unpacked."""
+"""Tests that chunks are compressed when that saves space and verified when unpacked."""
 
 import pytest
 import zstandard

@@ -1,4 +1,4 @@
-"""Many ids in one query, and what is said when the disk fails."""
+"""Tests for batching ids in SQLite queries and for disk error messages."""
 
 import sqlite3
 from contextlib import closing

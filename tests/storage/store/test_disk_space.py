@@ -1,4 +1,4 @@
-"""A disk that is full, by us or by others: what makes room always goes."""
+"""Tests that operations that free space still work on a full disk."""
 
 import errno
 import os
@@ -155,9 +155,9 @@ def test_what_a_quota_keeps_from_us_does_not_count_as_free(
     assert found.spare() > 400 * MIB
     found.note_refusal()
     assert found.spare() == 0
-    disk = Disk(total=1000 * MIB, free=600 * MIB)  # somebody made room
+    disk = Disk(total=1000 * MIB, free=600 * MIB)  # space was freed
     assert 60 * MIB < found.spare() <= 100 * MIB
-    clock.now += 3_600_000  # somebody may have raised it
+    clock.now += 3_600_000  # the quota may have been raised
     assert found.spare() > 500 * MIB
 
 
@@ -171,11 +171,11 @@ def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.Mon
 
     def work() -> str:
         if (tmp_path / "reserve").stat().st_size == held:
-            raise UnavailableError("disk I/O error")  # all that SQLite says of it
+            raise UnavailableError("disk I/O error")  # all that SQLite reports
         return "done"
 
     with pytest.raises(UnavailableError):
-        found.lend(work)  # there is room: something else is wrong
+        found.lend(work)  # space is free, so the cause is different
     monkeypatch.setattr(os, "posix_fallocate", over)
     assert found.lend(work) == "done"
 

@@ -1,4 +1,4 @@
-"""What a disk adds to the contract: reopening, locks, damage, packs that are out of sight."""
+"""Tests for the on-disk store: reopening, locking, damage and unmounted packs."""
 
 import errno
 import os
@@ -109,7 +109,7 @@ def test_bytes_after_the_last_indexed_record_do_no_harm(tmp_path: Path) -> None:
     assert pack.read_bytes() == torn
 
 
-# Packs that are damaged or out of sight
+# Packs that are damaged or unmounted
 
 
 @pytest.mark.parametrize("length", [None, 500], ids=["gone", "shortened"])
@@ -142,7 +142,7 @@ def test_what_is_sent_again_after_its_pack_was_removed_can_be_read(
 def unmount(folder: Path) -> bool:
     if not (folder / "disk").exists():
         (folder / "packs").rename(folder / "disk")
-        (folder / "packs").mkdir()  # what lies below the mount
+        (folder / "packs").mkdir()  # the empty mount point
     return True
 
 
@@ -188,7 +188,7 @@ def test_a_failed_fsync_is_never_followed_by_an_acknowledgement(
         store.put_chunks([A])
         with failing_fsync(), pytest.raises(UnavailableError):
             commit_once(store)
-        # The system has forgotten the pages by now, and the next fsync of that file would succeed.
+        # The kernel has dropped the dirty pages, so the next fsync of that file would succeed.
         for call in (lambda: commit_once(store), lambda: store.put_chunks([B]), store.flush):
             with pytest.raises(UnavailableError, match="tried again by itself"):
                 call()

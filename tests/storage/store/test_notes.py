@@ -1,4 +1,4 @@
-"""Local records: released data folders hold these bytes."""
+"""Tests for the encodings of local records, which released data folders contain."""
 
 import msgspec
 import pytest

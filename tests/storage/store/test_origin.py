@@ -1,4 +1,4 @@
-"""Finds out at the start whether a data folder is as it was left, or made of parts of backups."""
+"""Tests for detecting at startup that a data folder was fully or partly restored."""
 
 import shutil
 from contextlib import closing
@@ -22,7 +22,7 @@ def opened(folder: Path) -> closing[Repository]:
 
 
 def doubts(folder: Path) -> bytes | None:
-    """Why a node that starts in this folder does not vote."""
+    """Return the reason why a node that starts in this folder does not vote, if any."""
     with opened(folder) as node:
         return DOUBT.read(node)
 
@@ -61,7 +61,7 @@ def test_one_that_was_not_closed_counts_unless_the_machine_was_started_since(
 
 
 def names(folder: Path) -> set[str]:
-    """The files of a node that lacks nothing."""
+    """Return the file contents of a node, checking that no pack is missing."""
     with opened(folder) as node:
         assert MISSING.read(node) is None
         return {body.decode() for body in files(node).values()}
@@ -105,7 +105,7 @@ def test_packs_of_yesterday_and_a_database_of_today(days: Path) -> None:
         }
         assert MISSING.read(node) is not None
         assert node.placement.owes
-        # What comes meanwhile is not written where the missing bytes were.
+        # New data is not written at the offsets of the missing bytes.
         put(node, "/meanwhile", b"meanwhile" * 100)
     with opened(days / "data") as node:
         assert get(node, "/meanwhile") == b"meanwhile" * 100

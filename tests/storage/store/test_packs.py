@@ -1,4 +1,4 @@
-"""Packs: what a long upload asks of the system on its way."""
+"""Tests for the system calls that read and write pack files."""
 
 import errno
 import os
@@ -81,7 +81,7 @@ def test_much_is_written_a_little_at_a_time_and_comes_back_whole(made: Packs) ->
 
     def counting(handle: int, buffers: list[bytes], at: int) -> int:
         calls.append(sum(map(len, buffers)))
-        # A system may take less than it was given.
+        # Simulate a short write.
         return pwritev(handle, buffers if len(calls) % 3 else buffers[:1], at)
 
     with patch.object(os, "pwritev", counting):

@@ -1,4 +1,4 @@
-"""Deltas against chunks that are here, and chunks that are made of them."""
+"""Tests for encoding deltas against stored chunks and for applying them."""
 
 from contextlib import suppress
 from random import Random

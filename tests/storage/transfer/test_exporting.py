@@ -1,4 +1,4 @@
-"""What is exported comes back whole, and an import loses, doubles and believes nothing."""
+"""Tests that an export imports completely and that imports are verified and idempotent."""
 
 import json
 import re
@@ -219,7 +219,7 @@ def test_a_file_that_was_changed_anywhere_changes_nothing(
 
 
 def crafted(path: Path, *items: tuple[bytes, bytes], version: int = 1) -> Path:
-    """A file whose checks are right and whose contents are not."""
+    """Write an archive with valid checksums and arbitrary entries."""
     made, header = ArchiveEncoder(), Header(version, NOW, 1, b"r" * 32, "current")
     path.write_bytes(made.header(header) + made.entries(items) + made.end())
     return path

@@ -1,4 +1,4 @@
-"""A node that was moved to another store is the same node, whatever happened on the way."""
+"""Tests that moving a node to another store preserves it, even if interrupted."""
 
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -63,7 +63,7 @@ def folder(tmp_path: Path) -> Open:
 
 @pytest.fixture(params=["to shared", "to folder"])
 def ends(request: pytest.FixtureRequest, shared: Open, folder: Open) -> tuple[Open, Open]:
-    """Where the data of a node is, and where it shall be."""
+    """Return the source and target stores of a move."""
     return (folder, shared) if request.param == "to shared" else (shared, folder)
 
 
@@ -80,7 +80,7 @@ def running(store: Open) -> Iterator[Repository]:
 
 
 def fill(store: Open) -> None:
-    """What a node may have: files, a conflict, a deletion's past, a snapshot, local records."""
+    """Create files, a conflict, version history, a snapshot and local records."""
     with running(store) as node, closing(memory_repository(9, WALL)) as other:
         for number in range(3):
             put(node, f"/many/{number}", b"%d " % number * 100)
@@ -95,7 +95,7 @@ def fill(store: Open) -> None:
 
 
 def seen(node: Repository) -> tuple[object, ...]:
-    """What is the same before and after."""
+    """Return the state that a move must preserve."""
     return (
         node.head.node,
         node.database_id,
@@ -116,7 +116,7 @@ def move(before: Open, after: Open, writes: int | None = None) -> None:
 
 
 def refuses(store: Open, why: str) -> None:
-    """A node cannot start there."""
+    """Assert that a node cannot start on the store."""
     with pytest.raises(CorruptError, match=why), running(store):
         pass
 
@@ -165,7 +165,7 @@ def test_killed_anywhere_it_is_whole_where_it_was_and_the_same_call_finishes(
         if not is_done and writes > 1:
             refuses(after, "run the same aeorsync move again")
     assert writes > 4
-    # It was killed after the target was complete, and the node went on where it was.
+    # As if the move was killed after the target was complete, and the source kept running.
     move(before, after)
     with running(after) as node:
         assert seen(node) == was

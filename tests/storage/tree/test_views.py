@@ -1,4 +1,4 @@
-"""Reads the trees as they were at one head, and holds a bounded part of them in memory."""
+"""Tests for views of the trees at one head and for the bounded tree node cache."""
 
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager
@@ -65,7 +65,7 @@ def test_a_tree_goes_early_when_much_changed_since_or_it_is_in_the_way(node: Rep
 
 @contextmanager
 def asked(node: Repository) -> Iterator[list[int]]:
-    """How many tree nodes each question to the store was for, where answers take long."""
+    """Simulate a shared store and yield the number of tree nodes in each query."""
     found: list[int] = []
     sent: set[bytes] = set()
     whole = node.store.node
@@ -120,7 +120,7 @@ def test_a_write_reads_back_nothing_and_lets_go_of_the_nodes_that_it_replaced(
         assert len(files(node)) == 100
     live = NodeCache(node.store)
     assert len(list(merkle.scan(node.head.root, live.read))) == 100
-    assert live.held <= node._cache.held < 1.5 * live.held  # those of the last go with the next
+    assert live.held <= node._cache.held < 1.5 * live.held  # freed by the next write
 
 
 def test_what_nobody_reads_any_more_is_let_go_of_and_the_rest_stays(node: Repository) -> None:
@@ -135,7 +135,7 @@ def test_what_nobody_reads_any_more_is_let_go_of_and_the_rest_stays(node: Reposi
         full = large.held
         large.rest()
         large.rest()
-        assert large.held == full  # so little is not worth it
+        assert large.held == full  # too small to be worth trimming
         small = NodeCache(node.store, 3 * full)
         for root in roots:
             small.read(root)
