@@ -38,7 +38,7 @@ def real(place: Place) -> SharedStore:
 
 
 @pytest.mark.parametrize("chunks", [[], [LARGE]], ids=["all in the database", "with a pack"])
-def test_a_process_with_another_folder_of_the_bucket_does_not_begin(
+def test_process_with_the_wrong_bucket_folder_does_not_start(
     place: Place, chunks: list[StoredChunk]
 ) -> None:
     keep(place.start(), *chunks)
@@ -48,7 +48,7 @@ def test_a_process_with_another_folder_of_the_bucket_does_not_begin(
     place.start()
 
 
-def test_a_process_begins_without_the_bucket_but_removes_nothing_and_tells_why(
+def test_process_starts_without_the_bucket_and_reports_why_it_cannot_delete(
     place: Place,
 ) -> None:
     store = place.start()
@@ -57,7 +57,7 @@ def test_a_process_begins_without_the_bucket_but_removes_nothing_and_tells_why(
         place.start()
 
 
-def test_two_nodes_never_share_a_folder_and_a_database_that_waits_for_its_dump_stays_empty(
+def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
     place: Place,
 ) -> None:
     place.start(place.schema())  # all of its data is in the database
@@ -66,7 +66,7 @@ def test_two_nodes_never_share_a_folder_and_a_database_that_waits_for_its_dump_s
     assert place.count("pg_tables WHERE schemaname = current_schema") == 0
 
 
-def test_a_folder_without_a_name_in_it_is_known_by_its_packs(place: Place) -> None:
+def test_folder_without_a_node_id_is_recognized_by_its_packs(place: Place) -> None:
     keep(place.open(), LARGE)  # as left by an older version or a bucket lifecycle rule
     assert "node/7" not in place.objects("node")
     with pytest.raises(CorruptError, match="of another node"):
@@ -78,21 +78,21 @@ def test_a_folder_without_a_name_in_it_is_known_by_its_packs(place: Place) -> No
 
 
 @pytest.mark.usefixtures("real")
-def test_who_lost_all_objects_can_say_so(place: Place) -> None:
+def test_emptied_bucket_is_accepted_once_the_node_id_object_is_created(place: Place) -> None:
     with pytest.raises(CorruptError, match="empty object node/7 there"):
         place.start(bucket=(emptied := Bucket()))
     emptied.put("node/7", b"")
     place.start(bucket=emptied)
 
 
-def test_a_node_that_has_not_all_arrived_claims_nothing(place: Place) -> None:
+def test_incompletely_moved_node_does_not_claim_the_bucket(place: Place) -> None:
     ARRIVING.write(place.open(), "there")
     with pytest.raises(CorruptError, match="not all data"):
         place.start()
     assert place.bucket.list().collect() == []
 
 
-def test_no_data_is_moved_out_of_another_folder(place: Place) -> None:
+def test_move_refuses_the_wrong_bucket_folder(place: Place) -> None:
     database_id(store := place.open())
     store.begin_run()
     where = SharedPlace(place.conninfo, NOBODY, "bucket")
@@ -140,7 +140,7 @@ def throw_away(store: SharedStore) -> None:
         store.compact(0.2, lambda: True)
 
 
-def test_many_processes_and_starts_of_one_node_are_no_copies_and_remove_their_garbage(
+def test_processes_and_restarts_of_one_node_are_not_treated_as_copies(
     place: Place, real: SharedStore
 ) -> None:
     for _ in range(2):
@@ -152,7 +152,7 @@ def test_many_processes_and_starts_of_one_node_are_no_copies_and_remove_their_ga
     assert place.objects() == set()
 
 
-def test_a_copy_that_was_left_behind_removes_nothing_says_why_and_disturbs_nobody(
+def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
     place: Place, real: SharedStore
 ) -> None:
     left = copy(place)
@@ -179,7 +179,7 @@ def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
 
 
 @pytest.mark.usefixtures("real")
-def test_a_copy_goes_on_once_somebody_has_removed_the_marks_that_it_names(place: Place) -> None:
+def test_copy_takes_over_once_the_listed_marks_are_deleted(place: Place) -> None:
     other = place.start(copied := copy(place))
     remove_marks(place, other.objection())
     assert other.objection() is None
@@ -212,13 +212,13 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
         (DatabaseLocation("other", "run", ("a",)), False),
     ],
 )
-def test_a_home_is_known_by_its_address_or_by_its_run(
+def test_database_location_matches_by_address_or_server_start_time(
     found: DatabaseLocation, *, is_it: bool
 ) -> None:
     assert DatabaseLocation("server", "run", ("a", "b")).has(found) is is_it
 
 
-def test_twins_know_of_each_other_and_remove_nothing_until_a_person_ends_the_doubt(
+def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
     place: Place, real: SharedStore
 ) -> None:
     assert real.held_back is None
@@ -240,7 +240,7 @@ def test_twins_know_of_each_other_and_remove_nothing_until_a_person_ends_the_dou
 
 
 @pytest.mark.usefixtures("real")
-def test_who_was_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
+def test_database_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
     mark_again(other := place.start(twin(place)))
     stopped = place.start()
     assert stopped.objection() is not None
@@ -248,7 +248,7 @@ def test_who_was_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
     assert has_all(stopped, LARGE)
 
 
-def test_what_another_database_sent_is_nobodys_garbage_and_the_manual_tells_whose_it_is(
+def test_packs_of_another_database_are_kept_and_the_documented_query_works(
     place: Place, real: SharedStore
 ) -> None:
     left, ours = copy(place), place.objects()
@@ -271,7 +271,7 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> No
     assert (len(marks(place)), store.objection(), has_all(store, LARGE)) == (1, None, True)
 
 
-def test_a_mark_is_due_every_hour_however_often_the_caretaker_asks(real: SharedStore) -> None:
+def test_mark_is_due_once_per_hour(real: SharedStore) -> None:
     clock = FakeClock()
     marks = claim.Claim(real, real._postgres, Calls(Bucket()), clock)
     due = []
