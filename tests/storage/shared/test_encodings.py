@@ -24,7 +24,7 @@ from tests.support.repositories import files, open_repository, put
 WALL = SystemClock()
 
 
-def test_a_node_keeps_its_records_and_takes_them_with_it_or_refuses_what_it_cannot_hold(
+def test_records_survive_a_move_and_unencodable_text_is_rejected(
     conninfo: str, tmp_path: Path
 ) -> None:
     bucket, lost, notes = Bucket(), bytes(32), {"Büro": b"a peer"}
@@ -53,7 +53,7 @@ def test_a_node_keeps_its_records_and_takes_them_with_it_or_refuses_what_it_cann
 @pytest.mark.parametrize(
     ("default", "used"), [("off", "on"), ("local", "on"), ("remote_apply", "remote_apply")]
 )
-def test_what_is_answered_is_on_disk_whatever_the_database_does_by_default(
+def test_commits_are_synchronous_regardless_of_the_database_default(
     place: Place, default: str, used: str
 ) -> None:
     place.db.execute(f"ALTER DATABASE postgres SET synchronous_commit = '{default}'")
