@@ -74,7 +74,7 @@ def test_a_commit_waits_for_no_bucket(place: Place) -> None:
     assert indexed(place) == {SMALL.id, *ids(large)}
 
 
-def test_the_database_takes_what_the_bucket_refuses(
+def test_database_stores_chunks_that_the_bucket_rejects(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store, large = place.open(), many(30)
@@ -93,7 +93,7 @@ def test_the_database_takes_what_the_bucket_refuses(
     assert place.count("packs") == 1
 
 
-def test_a_write_that_fails_elsewhere_leaves_the_turn_alone(place: Place) -> None:
+def test_failed_write_on_another_thread_keeps_the_write_lock_held(place: Place) -> None:
     store, fail = place.open(), Mock(side_effect=psycopg.errors.RaiseException)
     with store.turn(), ThreadPoolExecutor() as pool:
         assert isinstance(pool.submit(store._postgres.write, fail).exception(), UnavailableError)
@@ -120,7 +120,7 @@ def test_a_commit_that_fails_harms_no_later_one(place: Place) -> None:
     ]
 
 
-def test_a_broken_connection_is_nobodys_trouble(place: Place) -> None:
+def test_broken_connection_is_retried_transparently(place: Place) -> None:
     store = place.open()
     for number in range(3):
         with store.turn():
@@ -132,7 +132,7 @@ def test_a_broken_connection_is_nobodys_trouble(place: Place) -> None:
 
 
 @pytest.mark.parametrize("is_sent", [False, True])
-def test_a_write_whose_commit_got_no_answer_may_be_there(
+def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
     place: Place, monkeypatch: pytest.MonkeyPatch, *, is_sent: bool
 ) -> None:
     store = place.open()
@@ -148,7 +148,7 @@ def test_a_write_whose_commit_got_no_answer_may_be_there(
         store._postgres.write(work)
 
 
-def test_an_incarnation_in_doubt_is_not_gone_on_with(place: Place) -> None:
+def test_incarnation_started_across_a_reconnect_is_not_continued(place: Place) -> None:
     store = place.open()
     commit(store, b"a", incarnation=5)
     assert store.own_incarnation == 5
@@ -179,7 +179,7 @@ def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) 
     assert not fresh.has_lost
 
 
-def test_a_view_that_was_open_while_its_process_was_taken_for_dead_is_no_damage(
+def test_data_missing_after_a_long_pause_is_not_reported_as_corruption(
     place: Place,
 ) -> None:
     store = place.open()
@@ -208,7 +208,7 @@ def takes_over(store: SharedStore) -> None:
     pytest.fail("the work stays with the dead one")
 
 
-def test_the_work_of_a_dead_caretaker_is_free_at_once(
+def test_dead_leader_is_replaced_immediately(
     place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(processes, "CALM_S", 0)
@@ -223,7 +223,7 @@ def test_the_work_of_a_dead_caretaker_is_free_at_once(
         assert one.beat("http://one") == "http://other"
 
 
-def test_a_failover_changes_no_caretaker(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_database_failover_does_not_change_the_leader(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(processes, "CALM_S", 0)
     one, other = place.open(), place.open()
     other._wall = clock = FakeClock()
@@ -239,7 +239,7 @@ def test_a_failover_changes_no_caretaker(place: Place, monkeypatch: pytest.Monke
         takes_over(other)
 
 
-def test_a_database_that_refuses_is_told_from_one_that_does_not_answer(place: Place) -> None:
+def test_rejected_query_is_distinguished_from_an_unreachable_database(place: Place) -> None:
     store = place.open()
     with pytest.raises(UnavailableError) as refused:
         store._postgres.rows("SELECT nothing FROM nowhere")
