@@ -72,7 +72,7 @@ def load(repository: Repository) -> bytes:
     return get(repository, "/film")
 
 
-def test_a_proxy_that_hides_the_bucket_or_another_of_its_name_makes_nobody_lose_anything(
+def test_proxy_404_or_a_wrong_bucket_does_not_mark_chunks_as_lost(
     world: World,
 ) -> None:
     save(world.start())
@@ -86,7 +86,7 @@ def test_a_proxy_that_hides_the_bucket_or_another_of_its_name_makes_nobody_lose_
     assert (load(repository), repository.damage.lost(9)) == (FILM, [])
 
 
-def test_what_is_sent_while_the_bucket_lacks_its_disk_is_there_once_that_is_back(
+def test_upload_during_a_bucket_swap_is_readable_afterwards(
     world: World,
 ) -> None:
     save(world.start(), b"small")
@@ -122,7 +122,7 @@ def test_a_small_file_that_is_sent_again_can_be_read(world: World) -> None:
     assert load(world.start()) == FILM[:5000]
 
 
-def test_looking_for_damage_names_the_files_that_nobody_has_each_time(world: World) -> None:
+def test_every_scrub_reports_the_files_with_lost_objects(world: World) -> None:
     repository = world.start()
     save(repository)
     assert scrub(repository).files == {}
