@@ -28,7 +28,7 @@ def _no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name, raising=False)
 
 
-def test_the_name_of_a_bucket_may_be_a_part_of_that_of_its_host(
+def test_virtual_hosted_style_bucket_is_supported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
@@ -44,7 +44,7 @@ def test_the_name_of_a_bucket_may_be_a_part_of_that_of_its_host(
             assert server.keys() == names
 
 
-def test_a_server_on_another_machine_has_to_prove_its_name_and_this_machine_need_not(
+def test_tls_verification_is_required_only_for_remote_databases(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     for conninfo in ("host=db.example", "postgresql://db.example/aeorsync", "service=files"):
@@ -64,13 +64,13 @@ def test_a_server_on_another_machine_has_to_prove_its_name_and_this_machine_need
         "hostaddr=192.0.2.1",
     ],
 )
-def test_so_it_has_as_a_standby_of_one_on_this_machine_or_named_by_its_address(
+def test_tls_verification_applies_to_a_remote_standby_or_hostaddr(
     conninfo: str,
 ) -> None:
     assert PROVEN in _with_tls_verification(conninfo)
 
 
-def test_the_authorities_of_the_system_count_unless_somebody_says_otherwise(
+def test_system_cas_are_used_unless_configured_otherwise(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(opening, "_ROOTS", roots := tmp_path / "root.crt")
@@ -84,7 +84,7 @@ def test_the_authorities_of_the_system_count_unless_somebody_says_otherwise(
     assert "sslrootcert" not in _with_tls_verification("host=db.example")
 
 
-def test_the_line_that_says_what_to_do_is_shown() -> None:
+def test_database_error_includes_the_libpq_hint_line() -> None:
     told = "root certificate file does not exist\nEither provide the file, or do that"
     assert (
         "; Either provide the file"
@@ -101,7 +101,7 @@ def test_a_process_waits_for_a_database_that_is_still_starting(postgres: Server)
         starting.join()
 
 
-def test_who_found_no_database_may_be_started_again(
+def test_missing_database_raises_a_retryable_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(database, "PATIENCE_S", 0)
