@@ -31,7 +31,7 @@ def chunks(count: int, size: int) -> list[StoredChunk]:
     return [chunk(noise(size + number, number)) for number in range(count)]
 
 
-def test_a_pack_says_itself_what_is_in_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pack_contains_its_own_index(monkeypatch: pytest.MonkeyPatch) -> None:
     packs = packs_in(MemoryStore())
     places, size = packs.put(chunks(300, 50))
     number = next(iter(places.values())).pack
@@ -41,7 +41,7 @@ def test_a_pack_says_itself_what_is_in_it(monkeypatch: pytest.MonkeyPatch) -> No
     assert packs.index(number, size) == places
 
 
-def test_a_damaged_index_is_never_believed() -> None:
+def test_damaged_pack_index_is_never_accepted() -> None:
     bucket = MemoryStore()
     packs = packs_in(bucket)
     places, _ = packs.put(chunks(20, 50))
@@ -91,7 +91,7 @@ def _answer(status: str, code: str) -> str:
         (GenericError, "503 Slow Down", "SlowDown", "does not answer"),
     ],
 )
-def test_a_bucket_that_refuses_is_told_from_one_that_does_not_answer_or_lacks_a_pack(
+def test_bucket_rejection_outage_and_missing_pack_are_distinguished(
     kind: type[Exception], status: str, code: str, said: str
 ) -> None:
     packs, fail = packs_in(MemoryStore()), Mock(side_effect=kind(_answer(status, code)))
@@ -115,7 +115,7 @@ class Busy(threads.Threads):
         return Future()
 
 
-def test_two_who_read_the_same_while_all_threads_are_busy_both_get_it() -> None:
+def test_concurrent_readers_of_a_block_succeed_while_all_workers_are_busy() -> None:
     others: list[Future[bytes]] = []
     at = 100 + RECORD_HEAD
     with ThreadPoolExecutor() as pool, threads.use_worker_pool(Busy()):
