@@ -20,7 +20,7 @@ def write(process: Repository, name: str) -> None:
     put(process, name, name.encode())
 
 
-def test_what_each_writes_is_kept_once_in_one_feed(place: Place) -> None:
+def test_writes_of_all_processes_appear_once_in_a_single_feed(place: Place) -> None:
     processes, heard = [place.process() for _ in range(3)], list[int]()
     last = processes[-1]
     last.listen(lambda one: heard.extend(change.seq for change in one.changes))
@@ -52,7 +52,7 @@ def test_a_view_keeps_its_tree_whoever_commits(place: Place) -> None:
     assert len(writer.store.pins.waiting()) <= 4
 
 
-def test_who_asks_knows_what_others_did_before(place: Place) -> None:
+def test_catch_up_sees_the_commits_of_other_processes(place: Place) -> None:
     one, other, heard = place.process(), place.process(), list[bytes]()
     other.listen(lambda committed: heard.extend(row.key for row in committed.changes))
     other.recheck_trees().result()  # its initial recheck would also pick up a write
@@ -66,7 +66,7 @@ def test_who_asks_knows_what_others_did_before(place: Place) -> None:
     assert other.epoch == one.epoch
 
 
-def test_who_asks_what_others_did_waits_for_no_write(place: Place) -> None:
+def test_catch_up_does_not_wait_for_the_write_lock(place: Place) -> None:
     one, other = place.process(), place.process()
     write(one, "/a")
     with ThreadPoolExecutor(2) as pool, place.db.transaction():
@@ -78,7 +78,7 @@ def test_who_asks_what_others_did_waits_for_no_write(place: Place) -> None:
     assert files(other).keys() == {"/a", "/b"}
 
 
-def test_files_that_are_written_at_once_ask_the_database_nothing_each(place: Place) -> None:
+def test_files_written_in_one_commit_need_no_per_file_queries(place: Place) -> None:
     process = place.process()
     write(process, "/known")
     process.store.flush()
@@ -93,7 +93,7 @@ def test_files_that_are_written_at_once_ask_the_database_nothing_each(place: Pla
     assert list(files(process).values()) == [b"/b", b"/c", b"/known", b"/known"]
 
 
-def test_requests_with_ids_that_wait_for_the_turn_are_looked_up_at_once(place: Place) -> None:
+def test_request_ids_waiting_for_the_write_lock_are_looked_up_in_one_batch(place: Place) -> None:
     def request(number: int) -> Future:
         kept = StoredResponse(b"%d" % number * 16, lambda _: b"done", lambda _: True)
         return process.commit(lambda _: None, Intent(answer=kept))
@@ -110,7 +110,7 @@ def test_requests_with_ids_that_wait_for_the_turn_are_looked_up_at_once(place: P
 
 
 @patch.object(database, "_STUCK_MS", 200)
-def test_a_process_that_stands_still_holds_up_nobody_and_drops_nothing_that_others_need_by_now(
+def test_stalled_process_neither_blocks_others_nor_sweeps_their_data(
     place: Place,
 ) -> None:
     one, other = place.process(), place.process()
