@@ -55,7 +55,7 @@ def taking(rate: float) -> Iterator[tuple[str, list[int]]]:
         yield f"http://127.0.0.1:{server.getsockname()[1]}/bucket", got
 
 
-def test_an_upload_may_take_long_as_long_as_it_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_upload_does_not_time_out_while_it_makes_progress(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
     with taking(600_000) as (url, got):
         began = time.monotonic()
@@ -76,7 +76,7 @@ def test_a_process_with_a_thousand_open_connections_can_upload() -> None:
     assert got[0] >= len(BODY)
 
 
-def test_an_upload_ends_when_the_bucket_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stalled_upload_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
     with taking(0) as (url, got):
         with pytest.raises(UnavailableError, match="does not answer"):
@@ -115,7 +115,7 @@ def test_a_bucket_elsewhere_is_reached_through_the_proxy(
         (403, "SignatureDoesNotMatch", UnavailableError, "secret"),
     ],
 )
-def test_what_a_bucket_refuses_says_what_to_do(
+def test_bucket_rejection_suggests_a_remedy(
     tmp_path: Path, status: int, code: str, kind: type[UnavailableError], said: str
 ) -> None:
     with S3Server(tmp_path / "bucket") as server:
