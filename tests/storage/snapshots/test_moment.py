@@ -55,7 +55,7 @@ def go_back(
     return node.commit(operation, alone=True).result(30)
 
 
-def test_everything_becomes_what_it_was_and_has_its_old_name_only(node, clock) -> None:
+def test_restore_reverts_edits_and_renames(node, clock) -> None:
     old = {"/a": b"old", "/d/b": b"old, too", "/r/c": b"text"}
     for path, text in old.items():
         put(node, path, text)
@@ -67,7 +67,7 @@ def test_everything_becomes_what_it_was_and_has_its_old_name_only(node, clock) -
 
 
 @pytest.mark.parametrize("is_made_again", [False, True])
-def test_a_deleted_file_with_an_old_date_is_not_taken_for_older_than_it_is(
+def test_old_mtime_does_not_affect_when_a_deleted_version_is_dated(
     node, clock, is_made_again
 ) -> None:
     put(node, "/f", b"first")
@@ -90,7 +90,7 @@ def test_a_deleted_file_with_an_old_date_is_not_taken_for_older_than_it_is(
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
-def test_a_folder_that_was_moved_and_edited_since_has_its_old_text_at_both_places(
+def test_moved_and_edited_folder_is_restorable_at_both_paths(
     node, clock, by_hand
 ) -> None:
     put(node, "/d/a", b"old")
@@ -119,7 +119,7 @@ def test_a_folder_that_was_moved_and_edited_since_has_its_old_text_at_both_place
     assert files(node) == {"/d/a": b"old", "/d/sub/b": b"old, too"}
 
 
-def test_what_was_moved_from_where_a_key_may_not_read_has_no_past_for_it(node, clock) -> None:
+def test_history_from_an_unreadable_source_path_is_hidden(node, clock) -> None:
     put(node, "/secret/a", b"old")
     then = later(clock)
     put(node, "/secret/a", b"new")
@@ -132,7 +132,7 @@ def test_what_was_moved_from_where_a_key_may_not_read_has_no_past_for_it(node, c
     assert one.was is None
 
 
-def test_one_file_that_was_moved_takes_nothing_else_of_its_old_folder_along(node, clock) -> None:
+def test_restoring_a_moved_file_ignores_the_rest_of_its_old_folder(node, clock) -> None:
     put(node, "/d/a", b"moved")
     put(node, "/d/b", b"deleted")
     put(node, "/d/c", b"stays")
@@ -145,7 +145,7 @@ def test_one_file_that_was_moved_takes_nothing_else_of_its_old_folder_along(node
     assert files(node) == {"/d/c": b"stays", "/e/a": b"moved"}
 
 
-def test_a_path_that_was_deleted_and_made_again_is_not_new_once_it_is_thinned_out(
+def test_recreated_path_restores_correctly_after_thinning(
     node, clock
 ) -> None:
     clock.now -= clock.now % DAY_MS
@@ -166,7 +166,7 @@ def test_a_path_that_was_deleted_and_made_again_is_not_new_once_it_is_thinned_ou
         assert files(node) == {}
 
 
-def test_a_file_that_was_saved_by_a_rename_is_not_new_once_its_old_text_is_gone(
+def test_file_saved_by_rename_is_not_deleted_when_its_history_has_expired(
     node, clock
 ) -> None:
     put(node, "/f", b"first")
@@ -181,7 +181,7 @@ def test_a_file_that_was_saved_by_a_rename_is_not_new_once_its_old_text_is_gone(
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-def test_a_snapshot_of_that_time_knows_what_is_not_kept_any_more(node, clock, is_deleted) -> None:
+def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_deleted) -> None:
     put(node, "/f", b"kept")
     later(clock)
     put(node, "/f", b"in a snapshot")
@@ -199,7 +199,7 @@ def test_a_snapshot_of_that_time_knows_what_is_not_kept_any_more(node, clock, is
 
 
 @pytest.mark.parametrize("pick", [None, "winner", "loser"])
-def test_what_was_in_conflict_becomes_what_readers_saw(node, other, clock, pick) -> None:
+def test_conflicted_file_is_restored_to_the_version_that_was_visible(node, other, clock, pick) -> None:
     put(node, "/f", b"before")
     exchange(node, other)
     later(clock)
@@ -224,7 +224,7 @@ def test_what_was_in_conflict_becomes_what_readers_saw(node, other, clock, pick)
         later(clock)
 
 
-def test_it_is_undone_to_the_last_write_also_beside_a_node_whose_clock_is_ahead(
+def test_restore_can_be_undone_although_a_peer_clock_is_ahead(
     node, clock
 ) -> None:
     put(node, "/f", b"old")
@@ -303,7 +303,7 @@ def test_a_file_is_not_restored_below_what_is_a_file_now(node, clock) -> None:
         go_back(node, then, "/d/f")
 
 
-def test_who_may_only_read_makes_no_folder(node, clock) -> None:
+def test_read_only_key_cannot_restore_a_folder(node, clock) -> None:
     do(node, make_folder, "/d/empty")
     then = later(clock)
     do(node, delete, "/d/empty")
