@@ -18,7 +18,7 @@ from tests.storage.shortcuts import put_record, snapshot, tree_nodes
 from tests.support.repositories import pull, put, put_many
 
 
-def test_the_records_of_the_tree_are_the_snapshots(node: Repository) -> None:
+def test_snapshots_are_listed_from_their_records(node: Repository) -> None:
     assert snapshots(node) == []
     late = Snapshot(id="a", name="late", root="11" * 32, created_at=2)
     early = Snapshot(id="b", name="early", root="22" * 32, created_at=1)
@@ -41,7 +41,7 @@ NO_RECORDS = {
 
 
 @pytest.mark.parametrize("data", NO_RECORDS.values(), ids=NO_RECORDS)
-def test_what_is_no_record_is_passed_over(node: Repository, data: bytes) -> None:
+def test_malformed_snapshot_record_is_ignored(node: Repository, data: bytes) -> None:
     put_record(node, join(SNAPSHOTS, "x.json"), data)
     assert (snapshots(node), kept_roots(node)) == ([], {})
     node.recheck_trees().result(30)
@@ -60,7 +60,7 @@ def test_two_snapshots_of_one_name_are_both_kept_and_told_apart_by_id(
     assert find_record(snapshots(node), mine.id, "snapshot") == mine
 
 
-def test_what_a_tree_has_is_read_though_others_write_meanwhile(
+def test_tree_contents_are_readable_during_concurrent_writes(
     node: Repository, other: Repository
 ) -> None:
     names = [f"/{number:03}" for number in range(100)]
