@@ -75,7 +75,7 @@ def test_a_pack_with_little_garbage_is_left_alone(store: EmbeddedStore) -> None:
     assert [compact(store, garbage).packs for garbage in (0.2, 0.1, 0.1)] == [0, 1, 0]
 
 
-def test_records_nobody_indexes_are_garbage_and_what_is_not_indexed_yet_is_never_lost(
+def test_unindexed_records_are_garbage_but_pending_chunks_are_kept(
     tmp_path: Path,
 ) -> None:
     with closing(EmbeddedStore(tmp_path, HEAD)) as store:
@@ -147,7 +147,7 @@ def test_a_chunk_that_is_sent_again_stays_when_its_old_copy_is_found_damaged_onc
 
 
 @pytest.mark.parametrize("ask", [EmbeddedStore.touch, EmbeddedStore.missing])
-def test_a_chunk_that_moves_while_somebody_asks_for_it_is_held(
+def test_chunk_moved_during_a_lookup_is_still_reported_as_present(
     store: EmbeddedStore, ask: Callable[..., set[bytes]]
 ) -> None:
     def late(numbers: set[int]) -> set[int]:
