@@ -18,7 +18,7 @@ from tests.support.cycles import noise
     [(b"a", PLAIN), (b"text " * 5000, ZSTD), (noise(128_000), PLAIN)],
     ids=["short", "text", "noise"],
 )
-def test_what_shrinks_is_compressed_and_all_comes_back(data: bytes, codec: int) -> None:
+def test_only_compressible_chunks_are_compressed_and_all_round_trip(data: bytes, codec: int) -> None:
     stored = pack(chunk_id(data), data)
     assert (stored.codec, unpack(stored)) == (codec, data)
     assert len(stored.data) <= len(data)
@@ -36,7 +36,7 @@ def test_a_chunk_that_does_not_match_its_name_is_never_unpacked(
 
 
 @pytest.mark.parametrize(("size", "said"), [(200_000, 10), (MAX_CHUNK + 1, MAX_CHUNK + 1)])
-def test_a_bomb_is_refused_before_it_goes_off_whether_it_lies_or_not(size: int, said: int) -> None:
+def test_decompression_bomb_is_rejected_whatever_size_it_declares(size: int, said: int) -> None:
     with pytest.raises(CorruptError, match="states a wrong size"):
         unpack(StoredChunk(b"n" * 32, ZSTD, said, zstandard.compress(bytes(size))))
 
