@@ -10,7 +10,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.storage.store.database import Database, batches
 
 
-def test_each_id_is_asked_for_and_no_other_by_few_different_texts() -> None:
+def test_id_batches_cover_all_ids_with_few_distinct_statements() -> None:
     texts = set()
     for count in range(200):
         ids = [number.to_bytes(32) for number in range(count)]
@@ -29,7 +29,7 @@ def test_each_id_is_asked_for_and_no_other_by_few_different_texts() -> None:
     ],
     ids=["not written", "not confirmed"],
 )
-def test_a_failed_write_is_called_undone_only_where_that_is_sure(
+def test_failed_write_is_reported_as_unchanged_only_when_certain(
     tmp_path: Path, code: int, said: str
 ) -> None:
     error = sqlite3.OperationalError("disk I/O error")
