@@ -41,7 +41,7 @@ def size_of_packs(folder: Path) -> int:
     return sum(pack.stat().st_size for pack in pack_files(folder))
 
 
-def test_a_file_that_does_not_fit_is_refused_and_leaves_what_the_database_needs(
+def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
     node: Repository, small: Path
 ) -> None:
     with pytest.raises(FullError, match=r"free for files; .*frees space.*; nothing was changed"):
@@ -51,7 +51,7 @@ def test_a_file_that_does_not_fit_is_refused_and_leaves_what_the_database_needs(
     assert files(node) == {"/record": b"r"}
 
 
-def test_deletions_notes_and_garbage_go_on_when_others_have_the_last_byte(
+def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     node: Repository, small: Path, clock: FakeClock
 ) -> None:
     node.store.room.keep()
@@ -66,7 +66,7 @@ def test_deletions_notes_and_garbage_go_on_when_others_have_the_last_byte(
     assert (files(node), verify(node).count) == ({"/kept": kept}, 0)
 
 
-def test_little_room_is_enough_to_rewrite_a_pack(
+def test_compaction_needs_little_free_space(
     node: Repository, small: Path, clock: FakeClock
 ) -> None:
     kept = {f"/k{number}": noise(200_000, number) for number in range(45)}
@@ -82,7 +82,7 @@ def test_little_room_is_enough_to_rewrite_a_pack(
     assert {path: get(node, path) for path in kept} == kept
 
 
-def test_a_write_that_found_no_room_gives_back_what_it_took(tmp_path: Path) -> None:
+def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
     def partly(handle: int, buffers: list[bytes], at: int) -> None:
         write(handle, buffers[:1], at)
         no_space()
@@ -113,7 +113,7 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small: Path) -> None:
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
-def test_what_was_never_committed_goes_when_nothing_else_makes_room(
+def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
     small: Path, *, was_killed: bool
 ) -> None:
     with closing(open_repository(small / "data")) as node:
@@ -131,7 +131,7 @@ def test_what_was_never_committed_goes_when_nothing_else_makes_room(
         assert verify(node).count == 0
 
 
-def test_a_pack_that_was_put_back_is_not_cut_to_make_room(small: Path) -> None:
+def test_restored_pack_is_not_truncated_to_free_space(small: Path) -> None:
     with closing(open_repository(small / "data")) as node:
         put(node, "/a", noise(MIB))
     [pack] = pack_files(small / "data")
@@ -146,7 +146,7 @@ def test_a_pack_that_was_put_back_is_not_cut_to_make_room(small: Path) -> None:
         assert get(node, "/a") == noise(MIB)
 
 
-def test_what_a_quota_keeps_from_us_does_not_count_as_free(
+def test_space_beyond_a_quota_does_not_count_as_free(
     clock: FakeClock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = Disk(total=1000 * MIB, free=500 * MIB)
@@ -161,7 +161,7 @@ def test_what_a_quota_keeps_from_us_does_not_count_as_free(
     assert found.spare() > 500 * MIB
 
 
-def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reserve_is_released_when_a_quota_is_exceeded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     found = DiskSpace(tmp_path, FakeClock())
     found.keep()
     held = (tmp_path / "reserve").stat().st_size
@@ -180,7 +180,7 @@ def test_a_quota_is_met_with_the_reserve(tmp_path: Path, monkeypatch: pytest.Mon
     assert found.lend(work) == "done"
 
 
-def test_a_disk_that_cannot_be_asked_refuses_nothing_by_itself(tmp_path: Path) -> None:
+def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
     found = DiskSpace(tmp_path / "gone", FakeClock())
     found.take(MIB)
     found.keep()
@@ -191,5 +191,5 @@ def test_a_disk_that_cannot_be_asked_refuses_nothing_by_itself(tmp_path: Path) -
     ("size", "text"),
     [(0, "0 bytes"), (999, "999 bytes"), (1000, "1.0 kB"), (4_100_000_000, "4.1 GB")],
 )
-def test_sizes_are_told_in_round_numbers(size: int, text: str) -> None:
+def test_sizes_are_formatted_in_rounded_units(size: int, text: str) -> None:
     assert disk_space.format_size(size) == text
