@@ -47,7 +47,7 @@ def fill(folder: Path, *chunks: StoredChunk) -> Path:
     return pack_files(folder)[-1]
 
 
-def test_everything_is_there_after_reopening_and_what_is_kept_stays_kept(tmp_path: Path) -> None:
+def test_data_and_tree_retention_survive_reopening(tmp_path: Path) -> None:
     with opened(tmp_path) as store:
         store.put_chunks([A])
         step(store, {NAME: b"body"}, conflicts={b"c": True})
@@ -81,7 +81,7 @@ def test_a_folder_of_the_first_version_is_brought_up_to_date(tmp_path: Path) -> 
         assert store.missing([A.id]) == set()
 
 
-def test_a_database_of_a_newer_version_is_left_alone_as_is_a_file_that_is_none(
+def test_newer_or_invalid_database_file_is_rejected(
     tmp_path: Path,
 ) -> None:
     with opened(tmp_path) as store:
@@ -151,7 +151,7 @@ def mount(folder: Path) -> None:
     (folder / "disk").rename(folder / "packs")
 
 
-def test_a_disk_that_is_not_mounted_for_a_moment_takes_nothing_with_it(tmp_path: Path) -> None:
+def test_temporarily_unmounted_disk_loses_no_chunks(tmp_path: Path) -> None:
     fill(tmp_path, A)
     with opened(tmp_path) as store:
         unmount(tmp_path)
@@ -163,7 +163,7 @@ def test_a_disk_that_is_not_mounted_for_a_moment_takes_nothing_with_it(tmp_path:
         assert (has_all(store, A), LOST.all(store), store.objection()) == (True, {}, None)
 
 
-def test_a_disk_that_goes_while_packs_are_rewritten_takes_nothing_with_it(tmp_path: Path) -> None:
+def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:
     with opened(tmp_path) as store:
         keep(store, A, B)
         store.sweep((), [B.id], 1 << 60)
@@ -223,7 +223,7 @@ def test_after_a_failed_fsync_nothing_depends_on_the_file_that_failed(
         assert has_all(store, A, B)
 
 
-def test_what_a_failed_fsync_took_for_good_is_never_acknowledged(
+def test_data_lost_by_a_failed_fsync_is_never_acknowledged(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     with opened(tmp_path, clock) as store:
@@ -241,7 +241,7 @@ def test_what_a_failed_fsync_took_for_good_is_never_acknowledged(
         commit_once(store)
 
 
-def test_a_copy_made_by_a_collection_does_not_count_when_another_fsync_took_it(
+def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     append = packs.Packs.append
@@ -264,7 +264,7 @@ def test_a_copy_made_by_a_collection_does_not_count_when_another_fsync_took_it(
         assert has_all(store, B)
 
 
-def test_a_chunk_that_was_said_to_be_held_is_spared_though_a_commit_failed_since(
+def test_touch_survives_a_failed_commit(
     tmp_path: Path, clock: FakeClock
 ) -> None:
     with opened(tmp_path, clock) as store:
@@ -277,7 +277,7 @@ def test_a_chunk_that_was_said_to_be_held_is_spared_though_a_commit_failed_since
         assert has_all(store, A)
 
 
-def test_tries_on_a_full_disk_leave_no_packs_and_no_open_files_and_are_got_over(
+def test_failed_writes_on_a_full_disk_leak_no_packs_or_descriptors(
     tmp_path: Path,
 ) -> None:
     with opened(tmp_path) as store:
@@ -293,7 +293,7 @@ def test_tries_on_a_full_disk_leave_no_packs_and_no_open_files_and_are_got_over(
 
 
 @patch.object(embedded, "_FLUSH_BYTES", 2_000)
-def test_a_long_upload_is_made_durable_on_the_way_and_keeps_nobody_waiting(tmp_path: Path) -> None:
+def test_long_upload_is_flushed_incrementally_without_blocking_others(tmp_path: Path) -> None:
     sync, is_syncing, may_end = packs.Packs.sync, threading.Event(), threading.Event()
     parts = [chunk(b"1" * 1_000), chunk(b"2" * 1_000), chunk(b"3" * 1_000), chunk(b"4" * 10_000)]
 
