@@ -33,7 +33,7 @@ def put_back(backup: Path, folder: Path) -> None:
 
 
 @pytest.mark.parametrize("part", ["all", "the database"])
-def test_a_folder_that_was_put_back_is_a_copy_and_one_that_was_only_stopped_is_not(
+def test_restored_folder_is_detected_as_a_copy_but_a_restarted_one_is_not(
     tmp_path: Path, part: str
 ) -> None:
     folder = tmp_path / "data"
@@ -49,7 +49,7 @@ def test_a_folder_that_was_put_back_is_a_copy_and_one_that_was_only_stopped_is_n
 
 
 @pytest.mark.parametrize(("boot", "expected"), [("one", None), ("two", CRASHED)])
-def test_one_that_was_not_closed_counts_unless_the_machine_was_started_since(
+def test_unclean_shutdown_raises_doubt_only_after_a_reboot(
     tmp_path: Path, boot: str, expected: bytes | None
 ) -> None:
     with patch.object(origin, "_boot", return_value="one"), opened(tmp_path) as node:
@@ -86,18 +86,18 @@ def days(tmp_path: Path) -> Path:
         ("monday-running", "tuesday-running"),
     ],
 )
-def test_a_backup_beside_which_no_other_log_stays_is_opened_as_it_was(
+def test_backup_without_a_foreign_wal_opens_unchanged(
     days: Path, backup: str, folder: str
 ) -> None:
     shutil.copytree(days / backup, days / folder, dirs_exist_ok=True)
     assert names(days / folder) == {"/monday"}
 
 
-def test_a_node_that_was_killed_has_what_is_in_its_log_as_one_that_was_stopped(days: Path) -> None:
+def test_killed_node_recovers_its_data_from_the_wal(days: Path) -> None:
     assert names(days / "tuesday-running") == names(days / "data") == {"/monday", "/tuesday"}
 
 
-def test_packs_of_yesterday_and_a_database_of_today(days: Path) -> None:
+def test_packs_older_than_the_database_are_detected_as_missing_data(days: Path) -> None:
     put_back(days / "monday-stopped/packs", days / "data/packs")
     with opened(days / "data") as node:
         assert node.missing([chunk_id(b"/monday"), chunk_id(b"/tuesday")]) == {
@@ -111,7 +111,7 @@ def test_packs_of_yesterday_and_a_database_of_today(days: Path) -> None:
         assert get(node, "/meanwhile") == b"meanwhile" * 100
 
 
-def test_packs_that_were_only_away_are_back(days: Path) -> None:
+def test_temporarily_missing_packs_are_readable_once_returned(days: Path) -> None:
     away = (days / "data/packs").rename(days / "away")
     with opened(days / "data") as node:
         assert node.missing([chunk_id(b"/monday")])
@@ -153,7 +153,7 @@ def test_a_pack_that_was_too_short_may_be_replaced_while_the_node_runs(days: Pat
         assert get(node, "/tuesday") == b"/tuesday"
 
 
-def test_what_is_collected_after_its_pack_came_back_does_not_come_again(days: Path) -> None:
+def test_chunk_collected_after_its_pack_returned_stays_deleted(days: Path) -> None:
     away = (days / "data/packs").rename(days / "away")
     doubts(days / "data")
     put_back(away, days / "data/packs")
@@ -175,7 +175,7 @@ def contents(folder: Path) -> dict[Path, bytes]:
         ("tuesday-stopped", "monday-running", {"/monday", "/tuesday"}),
     ],
 )
-def test_the_log_of_another_day_is_not_played_into_a_backup(
+def test_foreign_wal_is_not_replayed_into_a_backup(
     days: Path, backup: str, folder: str, kept: set[str]
 ) -> None:
     shutil.copytree(days / backup, days / folder, dirs_exist_ok=True)
