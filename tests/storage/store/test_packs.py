@@ -34,7 +34,7 @@ def by_id(*chunks: StoredChunk) -> dict[bytes, StoredChunk]:
 
 
 @patch.multiple(packs, WRITE_BEHIND=10_000, SEAL_SIZE=60_000)
-def test_a_long_upload_is_on_its_way_to_the_disk_before_its_end(made: Packs) -> None:
+def test_long_upload_starts_writeback_before_it_ends(made: Packs) -> None:
     with patch.object(packs, "start_writing") as start:
         places = [made.append([one])[0] for one in some(40)]
         made.sync()
@@ -46,14 +46,14 @@ def test_a_long_upload_is_on_its_way_to_the_disk_before_its_end(made: Packs) -> 
     assert list(map(made.read, ids(some(40)), places)) == some(40)
 
 
-def test_a_pack_that_could_be_neither_begun_nor_removed_is_in_nobodys_way(made: Packs) -> None:
+def test_leftover_pack_from_a_failed_write_does_not_block_later_writes(made: Packs) -> None:
     [small] = some(1)
     with full_disk(), patch.object(os, "unlink", side_effect=OSError), pytest.raises(OSError):
         made.append([small])
     assert made.read(small.id, *made.append([small])) == small
 
 
-def test_what_lies_side_by_side_is_read_in_one_go(made: Packs) -> None:
+def test_adjacent_chunks_are_read_in_one_call(made: Packs) -> None:
     places = append(made, chunks := some(100))
     for asked, reads in ((by_id(*chunks), 1), (by_id(chunks[90], chunks[3], chunks[4]), 2)):
         with patch.object(os, "pread", wraps=os.pread) as pread:
@@ -76,7 +76,7 @@ def test_of_many_chunks_only_those_that_cannot_be_read_fail(made: Packs, tmp_pat
     assert made.read_all(places) == (by_id(*chunks[:8]), set(ids(chunks[8:])))
 
 
-def test_much_is_written_a_little_at_a_time_and_comes_back_whole(made: Packs) -> None:
+def test_large_append_is_written_in_bounded_calls_and_reads_back_intact(made: Packs) -> None:
     calls, pwritev, chunks = list[int](), os.pwritev, some(20, 199_950)
 
     def counting(handle: int, buffers: list[bytes], at: int) -> int:
