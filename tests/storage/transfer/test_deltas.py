@@ -36,7 +36,7 @@ def delta_of(node: Repository, plain: bytes, *bases: bytes) -> Delta | None:
     return DeltaEncoder(node).make(pack(chunk_id(plain), plain), [chunk_id(b) for b in bases])
 
 
-def test_what_was_edited_in_any_way_is_made_again(node: Repository) -> None:
+def test_delta_reconstructs_any_edit(node: Repository) -> None:
     for seed in range(25):
         draw, plain = Random(seed), OLD
         for _ in range(draw.randint(1, 6)):
@@ -61,7 +61,7 @@ def test_a_delta_may_be_made_of_several_chunks(node: Repository) -> None:
     assert unpack(apply_deltas(node, [delta])[0]) == plain
 
 
-def test_what_is_made_is_stored_as_small_as_ever(node: Repository) -> None:
+def test_reconstructed_chunk_is_compressed(node: Repository) -> None:
     text = b"".join(b"line %d\n" % at for at in range(9000))
     hold(node, text)
     delta = delta_of(node, b"!" + text, text)
@@ -69,7 +69,7 @@ def test_what_is_made_is_stored_as_small_as_ever(node: Repository) -> None:
     assert len(chunk.data) < len(text) // 2
 
 
-def test_no_delta_is_made_where_that_does_not_pay(node: Repository) -> None:
+def test_no_delta_is_made_unless_it_saves_space(node: Repository) -> None:
     assert delta_of(node, Random(3).randbytes(100_000), OLD) is None
     assert delta_of(node, b"!" + OLD[:500], OLD) is None
     assert delta_of(node, NEW) is None
@@ -85,7 +85,7 @@ def test_a_damaged_base_or_chunk_makes_no_delta(node: Repository) -> None:
     assert maker.make(pack(name, NEW), [torn.id]) is None
 
 
-def test_what_does_not_pay_is_soon_tried_seldom(node: Repository) -> None:
+def test_encoder_backs_off_after_unprofitable_deltas(node: Repository) -> None:
     maker = DeltaEncoder(node)
     with patch(f"{DeltaEncoder.__module__}.make_delta", wraps=make_delta) as tried:
         for seed in range(64):
@@ -95,7 +95,7 @@ def test_what_does_not_pay_is_soon_tried_seldom(node: Repository) -> None:
     assert [maker.make(pack(chunk_id(NEW), NEW), [chunk_id(OLD)]) for _ in range(9)][-1]
 
 
-def test_a_delta_that_leads_nowhere_makes_a_chunk_that_is_refused(node: Repository) -> None:
+def test_invalid_delta_yields_a_chunk_that_is_rejected(node: Repository) -> None:
     good = delta_of(node, NEW, OLD)
     other = hold(node, Random(4).randbytes(100_000))
     hostile = [
