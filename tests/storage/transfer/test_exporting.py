@@ -69,7 +69,7 @@ def write(node: Repository, folder: Path, **how: str) -> Path:
     return file
 
 
-def test_a_whole_store_comes_back_whole_and_once_and_the_two_go_on_as_one_cluster(
+def test_import_is_complete_and_idempotent_and_the_nodes_can_then_sync(
     source: Repository, other: Repository, tmp_path: Path
 ) -> None:
     file = write(source, tmp_path)
@@ -87,7 +87,7 @@ def test_a_whole_store_comes_back_whole_and_once_and_the_two_go_on_as_one_cluste
 
 @patch.object(exporting, "_PAGE_ITEMS", 5)
 @patch.object(importing, "_BATCH_BYTES", 400_000)
-def test_what_was_changed_on_both_sides_becomes_a_conflict_and_all_else_comes_page_by_page(
+def test_import_merges_page_by_page_and_concurrent_edits_conflict(
     source: Repository, other: Repository, tmp_path: Path
 ) -> None:
     put_many(other, ["/d1/f1", "/mine"], b"mine")
@@ -97,7 +97,7 @@ def test_what_was_changed_on_both_sides_becomes_a_conflict_and_all_else_comes_pa
     assert set(texts(other, "/d1/f1")) == {b"mine", b"1 " * 100}
 
 
-def test_an_older_export_never_takes_back_what_came_after_it(
+def test_older_export_does_not_revert_later_changes(
     source: Repository, tmp_path: Path
 ) -> None:
     file = write(source, tmp_path)
@@ -140,7 +140,7 @@ def test_a_patch_between_two_snapshots_deletes_what_was_made_again_after_both(
     assert files(other) == was
 
 
-def test_a_patch_tells_of_deletions_that_it_lacks_since_they_are_forgotten(
+def test_patch_reports_deletions_whose_tombstones_have_expired(
     source: Repository, tmp_path: Path
 ) -> None:
     take_snapshot(source, "monday")
@@ -204,7 +204,7 @@ CHANGES = {
 
 
 @pytest.mark.parametrize("how", CHANGES)
-def test_a_file_that_was_changed_anywhere_changes_nothing(
+def test_corrupted_archive_is_rejected_and_changes_nothing(
     node: Repository, other: Repository, tmp_path: Path, how: str
 ) -> None:
     put(node, "/a", b"hello " * 30)
@@ -248,7 +248,7 @@ def test_a_file_that_does_not_match_its_content_hash_is_refused(
     assert get(node, "/a") is None
 
 
-def test_a_newer_format_is_told_from_damage(node: Repository, tmp_path: Path) -> None:
+def test_newer_archive_format_is_distinguished_from_damage(node: Repository, tmp_path: Path) -> None:
     with pytest.raises(BadRequestError, match="newer aeorsync"):
         import_archive(node, crafted(tmp_path / "x", version=2))
     (tmp_path / "y").write_bytes(b"PK\x03\x04" * 10)
@@ -258,7 +258,7 @@ def test_a_newer_format_is_told_from_damage(node: Repository, tmp_path: Path) ->
         import_archive(node, tmp_path / "nowhere")
 
 
-def test_the_vector_of_the_format_is_read_as_it_is_written_down(tmp_path: Path) -> None:
+def test_documented_test_vector_imports_and_exports_identically(tmp_path: Path) -> None:
     vector = json.loads(VECTOR.read_text())
     body = bytes.fromhex(vector["archive"])
     assert body.startswith(MAGIC)
@@ -274,7 +274,7 @@ def test_the_vector_of_the_format_is_read_as_it_is_written_down(tmp_path: Path) 
         assert frames[1:] == [frame for _, frame in new.frames()][1:]
 
 
-def test_what_other_nodes_keep_is_borrowed_again_if_it_comes_damaged_or_said_to_be_there(
+def test_export_borrows_remote_chunks_and_retries_damaged_ones(
     node: Repository, other: Repository, tmp_path: Path
 ) -> None:
     put(other, "/away/film", film := bytes(range(256)) * 20_000)
@@ -296,7 +296,7 @@ def test_what_other_nodes_keep_is_borrowed_again_if_it_comes_damaged_or_said_to_
     assert (get(restored, "/away/film"), held(node), len(asked[1])) == (film, set(), 1)
 
 
-def test_a_large_file_whose_manifest_other_nodes_keep_is_borrowed_or_said_to_be_there(
+def test_export_borrows_a_remote_manifest_or_reports_it_as_remote(
     node: Repository, other: Repository, tmp_path: Path
 ) -> None:
     def borrow(names: Collection[bytes]) -> None:
