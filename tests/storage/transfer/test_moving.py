@@ -126,7 +126,7 @@ def refuses_to_move(before: Open, after: Open, why: str) -> None:
         move(before, after)
 
 
-def test_it_goes_on_with_all_that_it_had_and_its_peers_where_they_were(
+def test_moved_node_keeps_its_data_and_the_cursors_of_its_peers(
     ends: tuple[Open, Open],
 ) -> None:
     before, after = ends
@@ -147,7 +147,7 @@ def test_it_goes_on_with_all_that_it_had_and_its_peers_where_they_were(
         assert node.has_trees(monday.trees)
 
 
-def test_killed_anywhere_it_is_whole_where_it_was_and_the_same_call_finishes(
+def test_killed_move_leaves_the_source_intact_and_can_be_rerun(
     ends: tuple[Open, Open],
 ) -> None:
     before, after = ends
@@ -171,7 +171,7 @@ def test_killed_anywhere_it_is_whole_where_it_was_and_the_same_call_finishes(
         assert seen(node) == was
 
 
-def test_of_two_copies_the_one_that_goes_on_stays_and_if_both_do_they_are_left_alone(
+def test_repeated_move_keeps_the_used_copy_and_refuses_if_both_were_used(
     ends: tuple[Open, Open],
 ) -> None:
     before, after = ends
@@ -188,7 +188,7 @@ def test_of_two_copies_the_one_that_goes_on_stays_and_if_both_do_they_are_left_a
     refuses_to_move(before, after, "both were used since")
 
 
-def test_a_place_with_other_data_is_refused(ends: tuple[Open, Open]) -> None:
+def test_target_with_other_data_is_rejected(ends: tuple[Open, Open]) -> None:
     before, after = ends
     fill(before)
     with running(after) as node:
@@ -211,7 +211,7 @@ def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: O
     refuses_to_move(folder, shared, "has been moved to /data")
 
 
-def test_damage_is_told_and_not_moved(shared: Open, folder: Open, tmp_path: Path) -> None:
+def test_damaged_data_is_reported_and_not_moved(shared: Open, folder: Open, tmp_path: Path) -> None:
     fill(folder)
     flip(*pack_files(tmp_path / "node"), 16 + 45 + 5)  # in the first chunk
     with pytest.raises(CorruptError, match="1 chunks or tree nodes"):
@@ -229,7 +229,7 @@ def test_a_node_whose_packs_are_not_there_is_not_moved(
         move(folder, shared)
 
 
-def test_a_store_that_loses_records_never_gets_a_node(
+def test_move_fails_if_the_target_loses_records(
     ends: tuple[Open, Open], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old, new = ends
