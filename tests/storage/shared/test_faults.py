@@ -223,7 +223,9 @@ def test_dead_leader_is_replaced_immediately(
         assert one.beat("http://one") == "http://other"
 
 
-def test_database_failover_does_not_change_the_leader(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_database_failover_does_not_change_the_leader(
+    place: Place, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(processes, "CALM_S", 0)
     one, other = place.open(), place.open()
     other._wall = clock = FakeClock()

@@ -55,7 +55,9 @@ def taking(rate: float) -> Iterator[tuple[str, list[int]]]:
         yield f"http://127.0.0.1:{server.getsockname()[1]}/bucket", got
 
 
-def test_slow_upload_does_not_time_out_while_it_makes_progress(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_upload_does_not_time_out_while_it_makes_progress(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("aeorsync.storage.shared.bucket.SILENCE_S", 0.5)
     with taking(600_000) as (url, got):
         began = time.monotonic()

@@ -90,9 +90,7 @@ def test_old_mtime_does_not_affect_when_a_deleted_version_is_dated(
 
 
 @pytest.mark.parametrize("by_hand", [False, True])
-def test_moved_and_edited_folder_is_restorable_at_both_paths(
-    node, clock, by_hand
-) -> None:
+def test_moved_and_edited_folder_is_restorable_at_both_paths(node, clock, by_hand) -> None:
     put(node, "/d/a", b"old")
     put(node, "/d/sub/b", b"old, too")
     then = later(clock)
@@ -145,9 +143,7 @@ def test_restoring_a_moved_file_ignores_the_rest_of_its_old_folder(node, clock) 
     assert files(node) == {"/d/c": b"stays", "/e/a": b"moved"}
 
 
-def test_recreated_path_restores_correctly_after_thinning(
-    node, clock
-) -> None:
+def test_recreated_path_restores_correctly_after_thinning(node, clock) -> None:
     clock.now -= clock.now % DAY_MS
     put(node, "/f", b"first")
     then = clock.now + 30_000
@@ -166,9 +162,7 @@ def test_recreated_path_restores_correctly_after_thinning(
         assert files(node) == {}
 
 
-def test_file_saved_by_rename_is_not_deleted_when_its_history_has_expired(
-    node, clock
-) -> None:
+def test_file_saved_by_rename_is_not_deleted_when_its_history_has_expired(node, clock) -> None:
     put(node, "/f", b"first")
     then = later(clock)
     put(node, "/f", b"second")
@@ -199,7 +193,9 @@ def test_snapshot_supplies_versions_missing_from_the_history(node, clock, is_del
 
 
 @pytest.mark.parametrize("pick", [None, "winner", "loser"])
-def test_conflicted_file_is_restored_to_the_version_that_was_visible(node, other, clock, pick) -> None:
+def test_conflicted_file_is_restored_to_the_version_that_was_visible(
+    node, other, clock, pick
+) -> None:
     put(node, "/f", b"before")
     exchange(node, other)
     later(clock)
@@ -224,9 +220,7 @@ def test_conflicted_file_is_restored_to_the_version_that_was_visible(node, other
         later(clock)
 
 
-def test_restore_can_be_undone_although_a_peer_clock_is_ahead(
-    node, clock
-) -> None:
+def test_restore_can_be_undone_although_a_peer_clock_is_ahead(node, clock) -> None:
     put(node, "/f", b"old")
     then = later(clock)
     other = memory_repository(2, FakeClock(clock.now + 20_000))

@@ -18,7 +18,9 @@ from tests.support.cycles import noise
     [(b"a", PLAIN), (b"text " * 5000, ZSTD), (noise(128_000), PLAIN)],
     ids=["short", "text", "noise"],
 )
-def test_only_compressible_chunks_are_compressed_and_all_round_trip(data: bytes, codec: int) -> None:
+def test_only_compressible_chunks_are_compressed_and_all_round_trip(
+    data: bytes, codec: int
+) -> None:
     stored = pack(chunk_id(data), data)
     assert (stored.codec, unpack(stored)) == (codec, data)
     assert len(stored.data) <= len(data)

@@ -161,7 +161,9 @@ def test_space_beyond_a_quota_does_not_count_as_free(
     assert found.spare() > 500 * MIB
 
 
-def test_reserve_is_released_when_a_quota_is_exceeded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reserve_is_released_when_a_quota_is_exceeded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     found = DiskSpace(tmp_path, FakeClock())
     found.keep()
     held = (tmp_path / "reserve").stat().st_size

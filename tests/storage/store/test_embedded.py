@@ -264,9 +264,7 @@ def test_compaction_discards_its_copy_after_a_concurrent_fsync_failure(
         assert has_all(store, B)
 
 
-def test_touch_survives_a_failed_commit(
-    tmp_path: Path, clock: FakeClock
-) -> None:
+def test_touch_survives_a_failed_commit(tmp_path: Path, clock: FakeClock) -> None:
     with opened(tmp_path, clock) as store:
         keep(store, A)
         clock.now += 2 * TOUCH_MS

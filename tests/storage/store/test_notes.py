@@ -34,9 +34,7 @@ class Point(msgspec.Struct):
         (as_json(Point), Point(3), b'{"x":3}'),
     ],
 )
-def test_note_encodings_are_stable(
-    form: NoteEncoding[object], value: object, data: bytes
-) -> None:
+def test_note_encodings_are_stable(form: NoteEncoding[object], value: object, data: bytes) -> None:
     store, kind = MemoryStore(Head(EMPTY, EMPTY, 0, 0, 1, 0, 7), SystemClock()), Notes("a", form)
     assert kind.at("b").read(store) is None
     kind.at("b").write(store, value)

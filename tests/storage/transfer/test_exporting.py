@@ -97,9 +97,7 @@ def test_import_merges_page_by_page_and_concurrent_edits_conflict(
     assert set(texts(other, "/d1/f1")) == {b"mine", b"1 " * 100}
 
 
-def test_older_export_does_not_revert_later_changes(
-    source: Repository, tmp_path: Path
-) -> None:
+def test_older_export_does_not_revert_later_changes(source: Repository, tmp_path: Path) -> None:
     file = write(source, tmp_path)
     put(source, "/d1/f1", b"newer")
     remove(source, "/d2/f2")
@@ -248,7 +246,9 @@ def test_a_file_that_does_not_match_its_content_hash_is_refused(
     assert get(node, "/a") is None
 
 
-def test_newer_archive_format_is_distinguished_from_damage(node: Repository, tmp_path: Path) -> None:
+def test_newer_archive_format_is_distinguished_from_damage(
+    node: Repository, tmp_path: Path
+) -> None:
     with pytest.raises(BadRequestError, match="newer aeorsync"):
         import_archive(node, crafted(tmp_path / "x", version=2))
     (tmp_path / "y").write_bytes(b"PK\x03\x04" * 10)

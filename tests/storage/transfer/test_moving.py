@@ -211,7 +211,9 @@ def test_a_shared_node_that_runs_or_was_moved_is_refused(shared: Open, folder: O
     refuses_to_move(folder, shared, "has been moved to /data")
 
 
-def test_damaged_data_is_reported_and_not_moved(shared: Open, folder: Open, tmp_path: Path) -> None:
+def test_damaged_data_is_reported_and_not_moved(
+    shared: Open, folder: Open, tmp_path: Path
+) -> None:
     fill(folder)
     flip(*pack_files(tmp_path / "node"), 16 + 45 + 5)  # in the first chunk
     with pytest.raises(CorruptError, match="1 chunks or tree nodes"):

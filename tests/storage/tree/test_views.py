@@ -31,7 +31,7 @@ def is_kept(node: Repository, root: bytes) -> bool:
     return not node.trees.bodies([root], 1 << 20).missing
 
 
-def test_a_tree_is_kept_as_long_as_somebody_touches_it(node: Repository) -> None:
+def test_pinned_tree_is_kept_while_it_is_touched(node: Repository) -> None:
     clock = FakeClock()
     shelf = PinnedViews(clock.monotonic, places=9, hold_s=10)
     root = shown(node, shelf, "1")
@@ -49,7 +49,7 @@ def test_a_tree_is_kept_as_long_as_somebody_touches_it(node: Repository) -> None
     assert not is_kept(node, root)
 
 
-def test_a_tree_goes_early_when_much_changed_since_or_it_is_in_the_way(node: Repository) -> None:
+def test_pinned_tree_is_released_early_when_far_behind_or_on_request(node: Repository) -> None:
     keep_no_versions(node)
     shelf = PinnedViews(FakeClock().monotonic, places=9, hold_s=1000, most_behind=3)
     first = shown(node, shelf, "1")
@@ -81,7 +81,7 @@ def asked(node: Repository) -> Iterator[list[int]]:
         yield found
 
 
-def test_a_long_folder_is_read_by_many_tree_nodes_at_once(node: Repository) -> None:
+def test_large_folder_is_read_with_batched_tree_node_queries(node: Repository) -> None:
     put_many(node, [f"/{number:04d}" for number in range(FILES)])
     for read in (lambda view: view.children(ROOT), lambda view: view.walk()):
         with node.view() as view:
@@ -96,7 +96,7 @@ def test_a_long_folder_is_read_by_many_tree_nodes_at_once(node: Repository) -> N
 MOST = 20_000
 
 
-def test_the_nodes_of_trees_long_gone_do_not_pile_up(node: Repository) -> None:
+def test_tree_node_cache_is_bounded(node: Repository) -> None:
     cache = NodeCache(node.store, MOST)
     seen = 0
     for number in range(60):
@@ -109,7 +109,7 @@ def test_the_nodes_of_trees_long_gone_do_not_pile_up(node: Repository) -> None:
     assert cache.held > MOST // 2
 
 
-def test_a_write_reads_back_nothing_and_lets_go_of_the_nodes_that_it_replaced(
+def test_write_reads_nothing_back_and_evicts_replaced_tree_nodes(
     node: Repository,
 ) -> None:
     put(node, "/first", b"1")
@@ -123,7 +123,7 @@ def test_a_write_reads_back_nothing_and_lets_go_of_the_nodes_that_it_replaced(
     assert live.held <= node._cache.held < 1.5 * live.held  # freed by the next write
 
 
-def test_what_nobody_reads_any_more_is_let_go_of_and_the_rest_stays(node: Repository) -> None:
+def test_idle_tree_nodes_are_evicted_and_active_ones_stay(node: Repository) -> None:
     with ExitStack() as views:
         roots = []
         for number in range(40):
