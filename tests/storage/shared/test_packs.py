@@ -127,6 +127,6 @@ def test_concurrent_readers_of_a_block_succeed_while_all_workers_are_busy() -> N
             return bytes(size)
 
         ahead = ReadAhead(fetch)
-        ahead._is_sequential = lambda *_: True  # type: ignore[method-assign]  # both go on there
+        ahead._is_sequential = lambda *_: True  # type: ignore[method-assign]  # sequential reads
         assert ahead.read(1, at, 10) == bytes(10)
         assert others[0].result() == bytes(10)
