@@ -236,7 +236,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 def _with_console_errors(handler: Handler) -> Handler:
-    """Add to errors the fields that these consoles read."""
+    """Wrap a handler so that its errors include the fields these consoles read."""
 
     @wraps(handler)
     async def answering(call: Call) -> Response:
@@ -483,7 +483,7 @@ async def _find(node: Node, name: str) -> int | None:
 
 
 async def _requested_peer_id(node: Node, name: str) -> int | None:
-    """Return the node id of the peer that a request is about; None if it is about all."""
+    """Return the node id of the named peer, or None for all peers if the name is empty."""
     if not name:
         return None
     if (known := await _find(node, name)) is None:

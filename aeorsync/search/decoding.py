@@ -114,7 +114,7 @@ def _read(data: bytes, encoding: str) -> str:
 
 
 def _utf_16(sample: bytes) -> str | None:
-    """Return the byte order of a text in UTF-16, most of whose characters have a byte 0."""
+    """Detect UTF-16 from the positions of NUL bytes. Return the codec name, or None."""
     half = len(sample) // 2
     high, low = sample[::2].count(0), sample[1::2].count(0)
     if low > half // 2 and high <= half // 100:

@@ -66,7 +66,7 @@ def _beginning(parts: Iterable[str]) -> str:
 
 
 def _sheets(data: bytes) -> Iterator[str]:
-    from python_calamine import CalamineWorkbook  # noqa: PLC0415  # an extra
+    from python_calamine import CalamineWorkbook  # noqa: PLC0415  # optional dependency
 
     if not data.startswith((COMPOUND, b"PK")):  # banks and shops export HTML or text as sheets
         yield from _document(data)
@@ -84,7 +84,7 @@ def _cell(value: object) -> str:
 
 
 def _pages(data: bytes) -> Iterator[str]:
-    from pypdfium2 import PdfDocument  # type: ignore[import-untyped]  # noqa: PLC0415  # an extra
+    from pypdfium2 import PdfDocument  # type: ignore[import-untyped]  # noqa: PLC0415  # optional
 
     with PdfDocument(data) as document:
         for page in document:

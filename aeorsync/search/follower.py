@@ -107,7 +107,8 @@ class Follower:
     def _follow(self, position: Position) -> None:
         """Index the next changes from the feed."""
         with self._repository.view() as view:
-            # The feed may be ahead of the head, and the view would lack what is new in it.
+            # The feed may be ahead of the view's head, so read only changes that the view
+            # contains.
             number = min(STEP, view.head.seq - position.seq)
             changes = self._repository.changes(position.seq, number)
             last = changes[-1].seq
@@ -208,7 +209,7 @@ def _is_searchable(key: bytes) -> bool:
 
 
 def _row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
-    """Return a path for `search.index.Index.put`."""
+    """Return the row of a path for `search.index.Index.put`."""
     version = visible_versions(decode_entry(data)).winner
     kind = _kind_of(key, version)
     return key, b"" if kind is None else _text_hash(version, kind)

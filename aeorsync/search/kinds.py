@@ -1,8 +1,8 @@
-"""Tells of which files the text is read, and how.
+"""Decides which files have searchable text, and which extractor reads them.
 
 | kind | files | needs |
 | --- | --- | --- |
-| text | all text, with its source code | charset-normalizer, for old code pages |
+| text | plain text, including source code | charset-normalizer, for old code pages |
 | page | HTML | |
 | mail | eml, mht | |
 | office | docx, pptx, odt, odp | |
@@ -10,7 +10,7 @@
 | sheet | xlsx, xls, ods | python-calamine |
 | pdf | PDF | pypdfium2 |
 
-The node asks this; only the process of the index loads what reads them (`search.extract`).
+The node uses this module. Only the indexer process loads the extractors (`search.extract`).
 """
 
 import re
@@ -27,7 +27,7 @@ MAX_PLAIN: Final = 4 * MIB
 MAX_WHOLE: Final = 64 * MIB
 """The maximum size of a file that must be read in full."""
 BY_PARTS: Final = {"text", "page", "mail"}
-"""Kinds of files whose beginning can be read alone."""
+"""Kinds whose text can be extracted from just the start of the file."""
 HAS_GUESSES: Final = find_spec("charset_normalizer") is not None
 """Whether code page detection is available."""
 _LIBRARIES: Final[dict[Kind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}

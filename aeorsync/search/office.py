@@ -1,12 +1,12 @@
-"""Reads the text of office files.
+"""Extracts the text of office files.
 
-docx, pptx, odt, odp    XML in a ZIP archive. Text comes by paragraphs, in the order in which
-                        the file has them: the body, then what stands beside it.
-doc, ppt                As Office 97 to 2003 writes them: a small file system, a *compound
-                        file*, whose files are called streams. No chain in it is followed
-                        further than the file is long, whatever its tables say.
-rtf                     Groups in braces, control words behind a backslash, and text. Letters
-                        beyond ASCII are numbers of Unicode, or bytes in a font's code page.
+docx, pptx, odt, odp    XML in a ZIP archive. Paragraphs are yielded in file order: first the
+                        body, then parts such as notes, headers and footers.
+doc, ppt                The Office 97 to 2003 format: a small file system, the *compound file*,
+                        whose files are called streams. A sector chain is never followed beyond
+                        the length of the file, whatever its tables say.
+rtf                     Groups in braces, control words after a backslash, and text. Non-ASCII
+                        letters are Unicode numbers, or bytes in a font's code page.
 """
 
 import codecs
@@ -43,7 +43,7 @@ _PICTURED: Final = {f"{_OPEN}svg-compatible:1.0}}{name}" for name in ("title", "
 COMPOUND: Final = bytes.fromhex("d0cf11e0a1b11ae1")
 """The signature of a compound file."""
 _LAST: Final = 0xFFFFFFFA
-"""Numbers of sectors and entries above this mean "no more"."""
+"""Sector and entry numbers above this value mark the end of a chain."""
 _ENTRY: Final = struct.Struct("<64sHBxIII36xII4x")
 """Name, its length, kind, left, right, child, first sector, size."""
 _STREAM: Final = 2
@@ -147,7 +147,7 @@ def _paragraphs(file: IO[bytes]) -> Iterator[str]:
 
 
 def _texts(paragraph: Element) -> Iterator[str]:
-    """Yield the texts of a paragraph of Microsoft's formats, which have others as well."""
+    """Yield the visible text of an Office Open XML paragraph, skipping other elements."""
     for element in paragraph.iter():
         if (name := _name(element)) == "t" or name in _GAPS:
             yield element.text or ""
@@ -221,7 +221,7 @@ def _numbers(data: bytes) -> list[int]:
 
 
 def _chain(data: bytes, size: int, table: Sequence[int], number: int) -> bytes:
-    """Return the sectors of a stream; the table has the number of the next one for each."""
+    """Concatenate the sectors of a stream. ``table`` maps each sector to the next one."""
     sectors: list[bytes] = []
     while number < len(table) and len(sectors) * size < len(data):
         sectors.append(data[number * size : (number + 1) * size])
@@ -237,7 +237,7 @@ def _pieces(file: _Compound, document: bytes) -> Iterator[str]:
         raise ValueError(text)
     table = file.stream("1Table" if flags & _SECOND_TABLE else "0Table")
     [at] = struct.unpack_from("<I", document, 0x1A2)
-    while table[at] == 1:  # formats stand before the list of pieces
+    while table[at] == 1:  # skip the formatting records before the piece table
         at += 3 + struct.unpack_from("<H", table, at + 1)[0]
     count = (struct.unpack_from("<I", table, at + 1)[0] - 4) // 12
     starts = struct.unpack_from(f"<{count + 1}I", table, at + 5)
@@ -254,14 +254,14 @@ def _pieces(file: _Compound, document: bytes) -> Iterator[str]:
 
 
 def _slides(records: bytes) -> Iterator[str]:
-    """Yield the texts of slides and notes, without the patterns of their masters."""
+    """Yield the text of slides and notes, skipping the slide masters."""
     at = 0
     while at + _RECORD.size <= len(records):
         version, kind, size = _RECORD.unpack_from(records, at)
         at += _RECORD.size
         if kind in _ENCODINGS:
             text = records[at : at + size].decode(_ENCODINGS[kind], "replace")
-            if text != "*":  # it stands for a date or the number of a slide
+            if text != "*":  # a placeholder for a date or slide number
                 yield text.translate(_CONTROLS) + "\n"
         if version & _HOLDS_RECORDS != _HOLDS_RECORDS or kind == _MASTER:
             at += size
@@ -282,7 +282,7 @@ def rich_text(data: bytes) -> Iterator[str]:
 
     Raises `ValueError` if its groups are nested too deeply.
     """
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # an editor has saved it
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # re-saved by a text editor
         data = data.decode("utf-16", "replace").encode("cp1252", "replace")
     reader = _RtfReader()
     while found := _TOKEN.search(data, reader.at):
@@ -320,7 +320,7 @@ class _RtfReader:
         return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
     def take(self, found: re.Match[bytes]) -> None:
-        """Take the next token."""
+        """Process the next token."""
         self.at = found.end()
         if found["text"] and not self._skipped and (text := _in_utf_8(found["text"])):
             self._emit(text)

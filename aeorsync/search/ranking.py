@@ -57,7 +57,7 @@ def name_score(name: str, patterns: Sequence[re.Pattern[str]]) -> float | None:
 
 
 def text_score(head: str, patterns: Sequence[re.Pattern[str]]) -> float:
-    """Return the score of a text that has all words, by its beginning."""
+    """Return the score of a text that contains all words, based on its start."""
     folded = fold(head)
     counts = [len(pattern.findall(folded)) for pattern in patterns]
     return round(_TEXT * sum((1 + n) / (3 + n) for n in counts) / len(counts), 3)
@@ -70,7 +70,7 @@ def has_all(text: str, patterns: Sequence[re.Pattern[str]]) -> bool:
 
 
 def name_snippet(name: str, words: Sequence[Word]) -> Snippet:
-    """Return a name, and where its matches are."""
+    """Return a name as a snippet, with the positions of its matches."""
     shown = plain(name)
     patterns = [word.in_names() for word in words]
     return Snippet(shown, _match_spans(fold(shown), patterns))
@@ -93,7 +93,7 @@ def _cut(text: str, first: int, patterns: Sequence[re.Pattern[str]]) -> Snippet:
     if len(part) > MAX_SNIPPET_CHARS:
         end = part.rfind(
             " ", MAX_SNIPPET_CHARS // 2, MAX_SNIPPET_CHARS + 1
-        )  # none in scripts without spaces
+        )  # some scripts have no spaces
         part = part[: end if end > 0 else MAX_SNIPPET_CHARS]
     return Snippet(part, _match_spans(fold(part), patterns))
 

@@ -45,12 +45,12 @@ _ACCENTS: Final = re.compile(
 _STROKES: Final = dict(zip("łøđħŧı", "lodhti", strict=True))
 """Letters with a stroke or without a dot, which Unicode does not decompose."""
 _PAIRS: Final = {"ß": "ss", "æ": "ae", "œ": "oe"}
-"""Letters that count as two."""
+"""Letters that are equivalent to a pair of letters."""
 _SPELLINGS: Final = {
     **{pair: f"(?:{pair}|{letter})" for letter, pair in _PAIRS.items()},
     **{pair[0]: f"[{pair[0]}{letter}]" for letter, pair in _PAIRS.items()},
 }
-"""Patterns of what may be one such letter in a text, or the first half of one at an open end."""
+"""Patterns that match either spelling of a pair, or its first letter at the end of a prefix."""
 _PAIR: Final = re.compile("|".join(_PAIRS.values()))
 _PAIR_OR_HALF: Final = re.compile(
     f"{_PAIR.pattern}|[{''.join(pair[0] for pair in _PAIRS.values())}]\\Z"
@@ -107,7 +107,7 @@ def _pieces(text: str) -> Iterator[str]:
 
 
 def _is_joined(char: str) -> bool:
-    """Whether a character may be a part of the one before: a mark, or a part of a syllable."""
+    """Whether a character may combine with the previous one, as a mark or Hangul jamo."""
     first = unicodedata.normalize("NFKD", char)[0]
     return unicodedata.category(first)[0] == "M" or "\u1160" <= first <= "\u11ff"
 
@@ -123,7 +123,7 @@ def spaced(folded: str) -> str:
 
 
 def _paired(folded: str) -> str:
-    """Return a folded text with two letters for each that counts as two."""
+    """Expand the letters in `_PAIRS` to their two-letter spellings."""
     for letter, pair in _PAIRS.items():
         folded = folded.replace(letter, pair)
     return folded
@@ -166,12 +166,12 @@ def _folders(key: bytes) -> tuple[str, ...]:
 
 
 def in_token(folder: bytes) -> str:
-    """Return the token of everything in a folder; too long to be a part of a name."""
+    """Return the token shared by all paths in a folder. It is longer than any n-gram."""
     return "in" + blake3(folder).hexdigest(5)
 
 
 def under_token(name: bytes) -> str:
-    """Return the token of everything that is in a folder with this name, wherever that is."""
+    """Return the token shared by all paths below any folder with this name."""
     return "un" + blake3(name).hexdigest(5)
 
 
@@ -204,19 +204,19 @@ class Word(msgspec.Struct, frozen=True):
         return f'"{spaced(self.text)}"{" *" if self.form == "start" else ""}'
 
     def in_names(self) -> re.Pattern[str]:
-        """Return the pattern that finds it in folded names."""
+        """Return the pattern that matches this term in folded names."""
         words = self.text.split()
         return _pattern(words, " +", begins=self._begins_name, ends=self._ends_name)
 
     def in_texts(self) -> re.Pattern[str]:
-        """Return the pattern that finds it in folded texts."""
+        """Return the pattern that matches this term in folded texts."""
         words = spaced(self.text).split()
         ends = self.form != "start" and not _ALONE.match(words[-1])
         return _pattern(words, " *", begins=not _ALONE.match(words[0]), ends=ends)
 
     @property
     def _begins_name(self) -> bool:
-        """Whether it has to begin a word of a name; a single letter would be in most names."""
+        """Whether the term must start a word. A single letter would match most names."""
         return (self.form == "phrase" or len(self.text) == 1) and not _ALONE.match(self.text)
 
     @property

@@ -17,7 +17,7 @@ from aeorsync.runtime.clock import SystemClock
 CALL_TIMEOUT_S: Final = 600.0
 """The wall-clock timeout of one call, in seconds."""
 WORK_S: Final = 30.0
-"""Seconds of processor time for one call; on a busy machine that may take minutes."""
+"""The CPU time limit of one call, in seconds. On a busy machine this may take minutes."""
 LENGTH: Final = 4
 _PIECE: Final = 1 << 20
 _MOMENT_S: Final = 0.02
@@ -27,7 +27,7 @@ _clock: Final = SystemClock()
 
 
 def frame(message: object) -> bytes:
-    """Return a message with its length before it."""
+    """Encode a message with a length prefix."""
     data = msgspec.msgpack.encode(message)
     return len(data).to_bytes(LENGTH) + data
 

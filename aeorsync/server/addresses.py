@@ -26,7 +26,7 @@ _ANY = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")  # noqa: S104
 
 
 def own_url(settings: Settings, port: int) -> str:
-    """Return the URL at which others reach this node, as far as this node can tell."""
+    """Return the best known URL at which other nodes and clients reach this node."""
     if settings.advertise_url:
         return settings.advertise_url
     scheme = "https" if settings.has_tls else "http"
@@ -37,7 +37,7 @@ def own_url(settings: Settings, port: int) -> str:
 
 
 def with_ipv4_mapped(networks: Iterable[str]) -> list[str]:
-    """Return networks with the IPv6 form that IPv4 addresses have on an IPv6 socket."""
+    """Return the networks together with their IPv4-mapped forms, for IPv6 sockets."""
     found = []
     for network in map(ip_network, networks):
         found.append(str(network))
@@ -54,7 +54,7 @@ def names(settings: Settings, port: int) -> Iterator[str]:
     host = socket.gethostname()
     yield from (host, "localhost")
     if "." not in host:
-        yield f"{host}.local"  # by multicast DNS, as in most homes
+        yield f"{host}.local"  # multicast DNS, common in home networks
     for address in map(ip_address, _own_addresses(host)):
         if not address.is_link_local:
             yield str(address)

@@ -159,11 +159,12 @@ def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
 async def carry_out_join(
     folder: DataFolder, member: Member, data: Data, bus: Bus[Committed]
 ) -> None:
-    """Link to the node that has admitted this one to its cluster, if that is still to be done."""
+    """Connect to the node that admitted this node to its cluster, if a join is pending."""
     granted = await bridge.run(folder.granted)
     if granted is None:
         return
-    # An AeorDB node is not a member: it acknowledges nothing. The link learns its id later.
+    # An AeorDB node is not a member and acknowledges nothing. The peer connection learns its id
+    # later.
     known = None if granted.is_foreign else granted.node_id
     with bus.listen() as commits:
         if known is not None:
@@ -254,7 +255,7 @@ class _GcTrigger:
 def due_items(
     items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int
 ) -> list[CronItem]:
-    """Return the enabled items that fell due after ``after_ms`` and until now."""
+    """Return the enabled items that became due after ``after_ms``, up to ``now_ms``."""
     return [
         item
         for item in items
@@ -272,12 +273,12 @@ async def _is_overdue(node: Node, now_ms: int) -> bool:
     if any(task.is_open for task in tasks) or (tried and 0 <= now_ms - tried[0] < _HOUR_MS):
         return False  # a collection is waiting or running, or one was tried within the last hour
     last_ms = await bridge.run(node.files.collector.last_ms)
-    # If the clock was far ahead at the last collection, do not wait until it is that late again.
+    # Use the absolute difference, in case the clock was far ahead at the last collection.
     return abs(now_ms - last_ms) >= node.gc_interval * _HOUR_MS
 
 
 async def _submit_task(node: Node, task_type: str, args: dict[str, object], cron: str) -> None:
-    """Submit a task, unless the last one of the same item has not ended yet."""
+    """Submit a task, unless the previous task of the same schedule item is unfinished."""
     if any(task.cron == cron and task.is_open for task in node.tasks.all()):
         return
     try:

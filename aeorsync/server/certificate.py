@@ -39,10 +39,10 @@ class OwnCertificate:
         wall: WallClock,
         show: Callable[[int], None],
     ) -> None:
-        """Prepare; `renew` makes the certificate.
+        """Initialize the manager. `renew` issues the first certificate.
 
-        ``names`` returns the names and addresses at which others reach this node, and blocks.
-        ``show`` gets the serial of each new certificate once it is in the file.
+        ``names`` is a blocking function that returns the names and addresses of this node.
+        ``show`` is called with the serial of each new certificate after the file is written.
         """
         self._file = file
         self._authority = authority
@@ -95,7 +95,7 @@ class OwnCertificate:
         return fresh
 
     def _stored(self) -> NodeCertificate | None:
-        """Return the certificate of an earlier run; None if it is not this node's any more."""
+        """Return the stored certificate, or None if it is missing or not this node's."""
         try:
             stored = self._authority.read(self._file.read_bytes())
         except (OSError, ValueError):

@@ -41,7 +41,7 @@ async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
         authority = await fetch_untrusted_ca(address)
     if authority is None:
         if given is None:
-            return dial  # which says what is wrong with the certificate
+            return dial  # the connection attempt will report the certificate error
         text = f"cannot join: {address} does not prove that it belongs to the cluster {given}"
         raise StartupError(text, Exit.TLS)
     found = fingerprint(authority)

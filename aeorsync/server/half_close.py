@@ -26,7 +26,7 @@ class ResetWatcher:
     """Aborts a half-closed connection once its client turns out to have left."""
 
     def __init__(self, transport: asyncio.Transport, cycle: RequestResponseCycle) -> None:
-        """Begin to watch; ``cycle`` is the request that is being answered."""
+        """Start watching the connection. ``cycle`` is the request in progress."""
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._probing = self._loop.call_later(PROBE_SECONDS, self._probe, cycle)

@@ -50,7 +50,7 @@ BODY_SECONDS = 60.0
 SEND_SECONDS = 60.0
 MIN_SENT = 16 * limits.KIB
 IDLE_SECONDS = 1.0
-"""Connections that are idle for less are not closed for a new one: a request may be on its way."""
+"""Minimum idle time before a connection is evicted, because a request may be in transit."""
 LINGER_SECONDS = 1.0
 """Time for a client to read an error response before further data causes a reset."""
 UNWANTED_SECONDS = 300.0
@@ -68,10 +68,10 @@ _HOST: Final = re.compile(
 
 
 LONG_BODY: Final = 256 * KIB
-"""Bytes of a body that are worth a `BodyProtocol`."""
+"""The minimum remaining body size in bytes for which a `BodyProtocol` is used."""
 SMALL_BUFFER: Final = 64 * KIB
 BUFFER_COST: Final = 2 * BODY_BLOCK_SIZE
-"""Memory of a large buffer, and of the bytes from it that wait for the application."""
+"""The memory of a large buffer plus one block that waits for the application."""
 HELD_SECONDS: Final = 0.5
 
 
@@ -99,7 +99,7 @@ _FULL = Refusal(503, UnavailableError.code, "too many connections are open; try 
 
 
 def max_connections() -> int:
-    """Return how many connections may be open at a time, by our limit and the system's."""
+    """Return the connection limit, reduced if the process may open too few files."""
     files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return min(limits.MAX_CONNECTIONS, max(files - RESERVED_FILES, files // 4))
 
@@ -113,7 +113,7 @@ class _RefusedError(Exception):
 
 
 class BoundedProtocol(HttpToolsProtocol):
-    """One connection."""
+    """The HTTP protocol of one connection, with the limits of this module."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401 - passed on
         super().__init__(*args, **kwargs)
@@ -133,8 +133,8 @@ class BoundedProtocol(HttpToolsProtocol):
         self._left = 0
         self._long_body: BodyProtocol | None = None
         self._lender: long_body.BodyMemoryBudget | None = None
-        self._running: RequestResponseCycle | None = None  # `cycle` may wait behind it
-        self._sender: Sender | None = None  # that of `_running`
+        self._running: RequestResponseCycle | None = None  # `cycle` may be queued after it
+        self._sender: Sender | None = None  # the sender of `_running`
         self._watcher: ResetWatcher | None = None
         self._cut_off: RequestResponseCycle | None = None
         self._deadline: TimerHandle | None = None
@@ -160,7 +160,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._watch()
 
     def _evict_idle(self) -> bool:
-        """Close the connection that is idle for longest, if it is idle for `IDLE_SECONDS`."""
+        """Close the longest-idle connection, if it has been idle for `IDLE_SECONDS`."""
         latest = self.loop.time() - IDLE_SECONDS
         others = (other for other in self.connections if isinstance(other, BoundedProtocol))
         idle = [other for other in others if other.is_idle and other.since <= latest]
@@ -171,7 +171,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     @property
     def is_idle(self) -> bool:
-        """Whether it only waits for the next request, or for the rest of an answered one."""
+        """Whether the connection only awaits a new request or drains a finished one."""
         cycle = cast("RequestResponseCycle | None", self.cycle)
         is_answered = cycle is None or cycle.response_complete
         is_busy = self._in_body and not self._is_leaving
@@ -258,7 +258,7 @@ class BoundedProtocol(HttpToolsProtocol):
             else:
                 return
 
-    # What the parser finds
+    # Parser callbacks
 
     def on_message_begin(self) -> None:
         """Begin a head; refuse it if the connection closes after the present body."""
@@ -292,7 +292,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if fault is not None:
             raise _RefusedError(fault)
         if b"#" in self.url and DAV in self.url:
-            # The parser drops what follows it, and WebDAV deletes a folder without a question.
+            # The parser drops the fragment, so a WebDAV DELETE could hit the parent folder.
             raise _RefusedError(_FRAGMENT)
         if version == HTTP_1_0:
             self.expect_100_continue = False
@@ -375,7 +375,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._long_body.borrow(lender)
 
     def on_response_complete(self) -> None:
-        """Go on to the next request; stop reading if the connection was refused."""
+        """Continue with the next request, or stop reading if the connection was refused."""
         super().on_response_complete()
         self.since = self.loop.time()
         self._watch_sending()
@@ -390,7 +390,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._watch_sending()
 
     def resume_writing(self) -> None:
-        """Let the application go on; asyncio calls this when the send buffer has room."""
+        """Resume the application. asyncio calls this when the send buffer has space."""
         if not self.transport.is_closing():
             self._cancel_send_timer()
         super().resume_writing()
@@ -407,9 +407,9 @@ class BoundedProtocol(HttpToolsProtocol):
         return is_hidden or self.transport.get_write_buffer_size() > 0
 
     def _progress(self) -> tuple[int, bool]:
-        """Return a count of bytes that grows as the client reads, and whether more wait for it.
+        """Return a byte count that grows as the client reads, and whether data is pending.
 
-        Our own buffer says little: the system takes more only when a MiB or so of its is free.
+        The transport's buffer is a poor measure, as the kernel drains it in steps of about a MiB.
         """
         wire, held = (
             self.transport.get_extra_info("socket"),
@@ -442,7 +442,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._watch_sending()
 
     def _leave(self) -> None:
-        """Close when the rest of an answered request has arrived, or takes too long."""
+        """Close once the rest of an answered request has arrived, or after a timeout."""
         if self.transport.is_closing():
             return  # a timer would keep the connection in memory
         if self._in_body:
@@ -452,10 +452,10 @@ class BoundedProtocol(HttpToolsProtocol):
             self._close()
 
     def _linger(self, seconds: float) -> None:
-        """Close after some seconds.
+        """Close the connection after a delay.
 
-        Closing at once would reset the connection of a client that still sends, and the client
-        would never read the answer.
+        Closing immediately would reset a client that is still sending, and that client would never
+        read the response.
         """
         if self.transport.can_write_eof():
             self.transport.write_eof()
@@ -464,7 +464,7 @@ class BoundedProtocol(HttpToolsProtocol):
     # Refusals and deadlines
 
     def _refuse(self, refusal: Refusal) -> None:
-        """Stop reading, send the error unless the last request gets its own answer, and close."""
+        """Stop reading and close. Send the error unless a response is in progress."""
         self._is_refused = True
         self._cancel_deadline()
         self.flow.pause_reading()
@@ -537,7 +537,7 @@ _OLD_CODED: Final = _bad("HTTP/1.0 has no transfer codings; send Content-Length,
 
 
 def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:
-    """Return why a head, with its names in lower case, is refused; None when it is valid."""
+    """Return why a head is rejected, or None if valid. Field names must be lowercase."""
     hosts = []
     for name, value in fields:
         if name == b"host":
@@ -568,18 +568,18 @@ def _length(fields: Iterable[tuple[bytes, bytes]]) -> int:
 
 
 class BodyProtocol(asyncio.BufferedProtocol):
-    """Is the protocol of a connection while the rest of a long body arrives, past the parser.
+    """Receives the rest of a long request body, bypassing the HTTP parser.
 
-    The parser copies every byte twice, and wakes the application for each read. Here the system
-    writes into one buffer, which the application gets when it is full, when the body ends, or
-    after a moment, so that little is lost if a client disconnects.
+    The parser copies every byte twice and wakes the application for each read. Here the kernel
+    writes into one buffer. The application gets the buffer when it is full, when the body ends, or
+    after a short delay, so that little is lost if a client disconnects.
 
-    The buffer is small at first. It becomes large for a client that fills it if the request has
-    memory for that, and small again for one that takes longer. So many slow clients need little.
+    The buffer starts small. It grows if the client fills it and the request's memory budget
+    allows, and shrinks again if the client slows down. Slow clients therefore need little memory.
     """
 
     def __init__(self, connection: HttpToolsProtocol, left: int) -> None:
-        """Take the place of the connection's protocol until ``left`` more bytes have come."""
+        """Replace the connection's protocol until ``left`` more bytes have arrived."""
         self._connection = connection
         self._rest = LongBody(left, SMALL_BUFFER)
         self._lender: BodyMemoryBudget | None = None
@@ -608,19 +608,19 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._timer = self._connection.loop.call_later(HELD_SECONDS, self._save)
 
     def borrow(self, lender: BodyMemoryBudget | None) -> None:
-        """Get the memory for a large buffer from ``lender`` from now on; None to disable."""
+        """Charge large buffers to ``lender`` from now on. None disables large buffers."""
         self._save()
         self._lender = lender
 
     def _grow(self) -> None:
-        """Go on with a large buffer, if there is memory for it."""
+        """Switch to a large buffer, if the memory budget allows."""
         lender = self._lender
         if lender is not None and not lender.should_save and lender.try_take(BUFFER_COST):
             self._owes = True
             self._rest.gather(BODY_BLOCK_SIZE)
 
     def _save(self) -> None:
-        """Hand over what has arrived, and go on with a small buffer."""
+        """Deliver the buffered bytes, and switch to a small buffer."""
         self._hand_over()
         if self._owes and self._lender is not None:
             self._rest.gather(SMALL_BUFFER)
@@ -635,7 +635,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._connection.on_body(gathered)
 
     def _end(self) -> None:
-        """End the body; another parser, which knows nothing of it, reads the next request."""
+        """Finish the body. A new parser reads the next request, as the old one missed it."""
         self._save()
         self._connection.on_message_complete()
         self._connection.parser = httptools.HttpRequestParser(self._connection)
@@ -644,14 +644,14 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def _read_with(self, protocol: asyncio.BaseProtocol) -> None:
         transport, flow = self._connection.transport, self._connection.flow
-        # uvloop takes the change when it begins to read.
+        # uvloop applies a protocol change only when it resumes reading.
         transport.pause_reading()
         transport.set_protocol(protocol)
         if not flow.read_paused:
             transport.resume_reading()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Hand over what has arrived; asyncio calls this."""
+        """Deliver the buffered bytes. asyncio calls this when the connection has ended."""
         self._save()
         self._connection.connection_lost(exc)
 
@@ -671,8 +671,8 @@ class BodyProtocol(asyncio.BufferedProtocol):
 class RequestBody:
     """Replaces the bytearray in which uvicorn collects a body.
 
-    Of a long body, one piece waits at a time. That piece is handed on as it came, while a
-    bytearray would copy it twice. Further pieces are joined, however small they are.
+    A long body has only one pending piece at a time. That piece is passed on without copying,
+    whereas a bytearray would copy it twice. Further pieces are concatenated, however small.
     """
 
     __slots__ = ("_first", "_more")

@@ -226,9 +226,9 @@ class Joiner:
     async def _linked_ahead(
         self, address: str, terms: PeerTerms, node_id: int
     ) -> AsyncIterator[None]:
-        """Store a link's settings before its node joins, and roll them back if it refuses.
+        """Store a peer connection's settings before the join, and roll back on a refusal.
 
-        Joining creates a link without filters, which would remain after a lost response or a
+        Joining creates a connection without filters, which would remain after a lost response or a
         crash.
         """
         if terms == NO_TERMS:
@@ -241,7 +241,7 @@ class Joiner:
         try:
             yield
         except AeorError as error:
-            # A node that is busy may be carrying out this very order, which was sent twice.
+            # A busy node may be processing this same request, if it was sent twice.
             is_told = bool(error.told) and not isinstance(error, BusyError)
             is_refused = is_told or isinstance(error, NotFoundError)
             if is_refused and node_id not in await self.member.roster.present():
@@ -254,7 +254,7 @@ class Joiner:
 
 
 def _terms(request: JoiningRequest) -> PeerTerms:
-    """Return the settings of the link in a request."""
+    """Return the peer connection settings in a request."""
     return PeerTerms(**{name: getattr(request, name) for name in PeerTerms.__struct_fields__})
 
 

@@ -1,13 +1,13 @@
-"""Starts a node, runs it and stops it. Only this module creates the parts and connects them.
+"""Starts, runs and stops a node. Only this module creates and wires up its components.
 
-    start                listen -> open the data folder (first join a cluster, if told to)
-                         -> start the links to peers -> ready
-    SIGTERM or SIGINT    refuse new requests -> end event streams and links
+    start                listen -> open the data folder (first join a cluster, if configured)
+                         -> start the peer connections -> ready
+    SIGTERM or SIGINT    refuse new requests -> close event streams and peer connections
                          -> wait for running requests -> close the store
-    SIGHUP               read settings and certificates again (`server.reload`)
+    SIGHUP               reload settings and certificates (`server.reload`)
 
-The node listens before it opens the data folder. So it finds out that a port is in use before it
-writes anything, and ``/system/health`` answers from the first moment on.
+The node listens before it opens the data folder. It therefore detects a port conflict before it
+writes anything, and ``/system/health`` responds from the start.
 """
 
 import asyncio
@@ -143,7 +143,7 @@ def _serve_with_restarts(
     next_settings = serve(settings, announce)
     while next_settings is not None:
         begun.clear()
-        release_memory(also_old=True)  # the node that ran before, with its caches
+        release_memory(also_old=True)  # free the previous node instance and its caches
         try:
             settings, next_settings = next_settings, serve(next_settings, on_ready)
         except AeorError as error:
@@ -185,7 +185,7 @@ async def _serve(
     log.info("stopped")
     if (
         next_settings is not None and reloader.reload_requested.is_set()
-    ):  # while the last requests ended
+    ):  # a reload was requested during shutdown
         reloader.restart()
         next_settings = await reloader.next_settings()
     return None if stop.is_set() else next_settings
@@ -317,7 +317,7 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
 
 
 def _listeners(data: Data) -> tuple[Bus[Committed], Counters]:
-    """Return the commit listeners: the bus for event streams and links, and the counters."""
+    """Register and return the commit listeners: the event bus and the counters."""
     bus: Bus[Committed] = Bus()
     data.repository.listen(bus.publish_threadsafe)
     counters = Counters()
@@ -330,7 +330,7 @@ async def _open_stats(folder: DataFolder, data: Data, bus: Bus[Committed]) -> Sy
     wall = SystemClock()
     history = await bridge.run(SyncHistory, folder.path / "ledger.sqlite3", wall.now_ms())
     sync_stats = SyncStats(history, wall)
-    # A commit without changes only wakes the listeners, so that they look at the statistics.
+    # An empty commit event wakes the listeners, so that they reread the statistics.
     sync_stats.listen(lambda: bus.publish(Committed(data.repository.head, ())))
     return sync_stats
 

@@ -92,7 +92,8 @@ class IdentityKeys:
             bind_key(repository, key, self.file)
         except StartupError:
             if self.new_root_key is not None:
-                # Another machine began with the same data a moment ago: its file is to be copied.
+                # Another machine has just initialized the same data, so its identity file must be
+                # copied here.
                 self.file.unlink()
                 raise missing_identity(self.file) from None
             raise
@@ -100,11 +101,11 @@ class IdentityKeys:
 
 
 async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> Data:
-    """Open the data that the settings name, and find the keys that belong to it.
+    """Open the configured data and load its keys.
 
     Raises:
-        StartupError: The data cannot be opened, its keys are missing or others, or the cluster
-            refused; nothing unfinished is left behind.
+        StartupError: The data cannot be opened, its keys are missing or do not match, or the
+            cluster refused the join. No partial state is left behind.
     """
     if settings.shared is None:
         repository, keys = await _open_folder(settings, folder, gate, port)
@@ -222,7 +223,7 @@ async def join_existing(
 async def ask_to_join(
     settings: Settings, gate: StartupGate, node_id: int, port: int, dial: Dial
 ) -> GrantedJoin | None:
-    """Ask the node in the settings for admission to its cluster; None if they name none."""
+    """Request admission from the configured node. Return None if no join is configured."""
     if settings.join is None or settings.join_token is None:
         return None
     gate.report("joining", f"Asking {settings.join} for admission.", 0.1)
@@ -258,7 +259,7 @@ def _present_key(folder: DataFolder, identity: Identity | None) -> SigningKey | 
 
 
 def identity_keys(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
-    """Return the keys in the identity file that the settings name; None if they name none.
+    """Return the keys in the configured identity file, or None if none is configured.
 
     ``repository`` is None if the node has no data yet.
     """
@@ -314,7 +315,7 @@ def _load_keys(
 def _unshown_root_key(folder: DataFolder, accounts: Accounts) -> str | None:
     """Return the root key that this start or a failed one created, if there is one."""
     text = folder.unshown_key()
-    with contextlib.suppress(UnauthorizedError):  # it is no key
+    with contextlib.suppress(UnauthorizedError):  # the text is not a valid key
         record = None if text is None else accounts.find(text)
         if record is not None and not record.is_revoked:
             return text

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 
 def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> Repository:
-    """Open the repository in the database and the bucket; make it where there is none. Blocking.
+    """Open or create the repository in the database and the bucket. Blocking.
 
-    The data folder only has files that this process needs for itself.
+    The data folder holds only files that are private to this process.
     """
     if not folder.is_new:
         text = (
@@ -39,9 +39,9 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
 
 
 def open_place(place: SharedPlace, folder: Path | None = None) -> "SharedStore":
-    """Open the store in the database and the bucket; make it where there is none. Blocking.
+    """Open or create the store in the database and the bucket. Blocking.
 
-    ``folder`` is that of this process; None if it needs none.
+    ``folder`` is the data folder of this process, or None if it needs none.
     """
     try:
         from aeorsync.storage.shared.opening import open_store  # noqa: PLC0415

@@ -1,12 +1,12 @@
-"""Reads the settings and certificates of a running node again when it gets SIGHUP.
+"""Reloads the settings and certificates of a running node on SIGHUP.
 
-    settings unchanged          the node uses the certificate files as they are now
+    settings unchanged          the node reloads its certificate files
     settings or `cluster_ca`    the node restarts within the same process; clients that connect
-    changed                     meanwhile wait, or get the 503 of a node that starts
-    an invalid setting          is logged, and the node runs on as before
+    changed                     meanwhile wait, or get the 503 of a starting node
+    an invalid setting          is logged, and the node keeps its current settings
 
-The node also restarts like this to join another cluster. Programs that rotate logs send the signal
-every night, and so does a terminal that is closed.
+The node also restarts in this way to join another cluster. Log rotation programs send the signal
+every night, and a closing terminal sends it too.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ class Reloader:
     """Compares the running settings with those in the configuration files."""
 
     def __init__(self, settings: Settings, reread: Reread, shown: ssl.SSLContext | None) -> None:
-        """Remember the present settings; ``shown`` is the TLS context, None without TLS."""
+        """Record the current settings. ``shown`` is the TLS context, or None without TLS."""
         self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)
         self._reread = reread
@@ -42,7 +42,7 @@ class Reloader:
         self._must_restart = False
 
     def restart(self) -> None:
-        """Have the node restart, with the present settings unless they have changed."""
+        """Request a restart, even if the settings have not changed."""
         self._must_restart = True
         self.reload_requested.set()
 
@@ -96,10 +96,10 @@ def _load(cert: Path, key: Path | None) -> ssl.SSLContext:
 
 
 def _replace(shown: ssl.SSLContext, fresh: ssl.SSLContext) -> None:
-    """Use another certificate for connections that begin from now on.
+    """Use another certificate for new connections.
 
-    Loaded into the context in use, the certificate would come before its key, and a handshake in
-    between would fail.
+    Loading it into the active context would install the certificate before its key, and a
+    handshake in between would fail.
     """
 
     def answer(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:

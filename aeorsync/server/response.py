@@ -49,7 +49,7 @@ Receive = Callable[[], Awaitable[Any]]
 
 
 class _Spelled(bytes):
-    """The name of a header that uvicorn does not write in lower case."""
+    """A header name that keeps its case when uvicorn lowercases it."""
 
     __slots__ = ()
 
@@ -73,7 +73,7 @@ def date_field() -> tuple[bytes, bytes]:
 
 
 def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
-    """Make a connection end with a reset, even if this process is killed; or undo that."""
+    """Set whether a connection ends with a TCP reset, even if this process is killed."""
     wire = transport.get_extra_info("socket")
     if wire is not None and wire.fileno() >= 0:
         wire.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
@@ -86,8 +86,9 @@ class Sender:
     """
 
     _is_lent: ClassVar = False
-    """Whether a thread writes to a socket what it reads and checks. Several at a time would leave
-    too little of the interpreter for the event loop, and so for all other requests."""
+    """Whether a thread is currently reading, verifying and writing data to a socket. Several such
+    threads would starve the event loop of the interpreter lock, and so delay all other requests.
+    """
 
     def __init__(
         self, cycle: RequestResponseCycle, receive: Receive, leave: Callable[[], None]
@@ -115,14 +116,14 @@ class Sender:
             await self._send_long(message["body"])
             return
         elif self._is_unframed:
-            # Uvicorn writes a body as it is only against a length.
+            # uvicorn writes an unchunked body only if it has an expected length.
             cycle.expected_content_length = len(message.get("body", b""))
         await self._drain()
         is_last = message["type"] == "http.response.body" and not message.get("more_body", False)
         if is_last and self._is_unframed:
             end_by_reset(cycle.transport, resets=False)
         if is_last and cycle.more_body and not cycle.keep_alive:
-            cycle.keep_alive = True  # or uvicorn would close at once
+            cycle.keep_alive = True  # otherwise uvicorn would close immediately
             await cycle.send(message)
             self._leave()
         else:
@@ -130,7 +131,7 @@ class Sender:
 
     @asynccontextmanager
     async def outlets(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
-        """Implement `runtime.socket_writer.SocketWriterProvider`, for responses with a known length."""
+        """Implement `runtime.socket_writer.SocketWriterProvider`, if the length is known."""
         outlet = await self._outlet(is_light=is_light)
         if outlet is None:
             yield None
@@ -184,10 +185,10 @@ class Sender:
             self._cycle.transport.abort()  # closing would tell a client over TLS that all has come
 
     async def _drop_body(self) -> None:
-        """Read and drop the rest of the body for a moment.
+        """Read and discard the rest of the body, for at most `DRAIN_SECONDS`.
 
-        A client that waits for ``100 Continue`` has not sent a body; the error answer tells it not
-        to.
+        A client that waits for ``100 Continue`` has not sent a body, and the error response tells
+        it not to.
         """
         if self._cycle.waiting_for_100_continue:
             return
@@ -216,9 +217,9 @@ class Sender:
             end_by_reset(cycle.transport)
 
     def _is_long_piece(self, message: Any) -> bool:  # noqa: ANN401
-        """Whether uvicorn would copy this long part of the body to write its length before it.
+        """Whether uvicorn would copy this long part of the body to prepend its length.
 
-        Only chunked coding needs these lengths, and the answer to a HEAD has no body.
+        Only chunked coding needs these lengths, and the response to a HEAD request has no body.
         """
         is_framed = self._cycle.chunked_encoding is True and not self._cycle.response_complete
         return (
@@ -232,7 +233,8 @@ class Sender:
             cycle.transport.writelines((b"%x\r\n" % len(body), body, b"\r\n"))
 
     async def _drain(self) -> None:
-        # Called before a write, not after it: the application makes the next part meanwhile.
+        # Called before a write instead of after it, so that the application can produce the next
+        # part meanwhile.
         if self._cycle.flow.write_paused and not self._cycle.disconnected:
             await self._cycle.flow.drain()
 

@@ -28,12 +28,15 @@ class NodeTls:
     """The TLS state of one running node. Belongs to its event loop."""
 
     def __init__(self, settings: Settings, key: SigningKey, shown: ssl.SSLContext | None) -> None:
-        """Prepare; `begin` makes the certificate. ``shown`` is the web server's context."""
+        """Initialize the state. ``shown`` is the web server's TLS context.
+
+        `begin` issues the certificate.
+        """
         self._settings = settings
         self._key = key
         self._shown = shown
         self._own: OwnCertificate | None = None
-        # Names by which callers reached the node; the next certificate is for them, too.
+        # Host names by which callers reached the node. The next certificate includes them.
         self.called: set[str] = set()
         self._roster: Roster | None = None
 

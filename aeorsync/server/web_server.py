@@ -1,7 +1,8 @@
-"""Makes the web server of a node, and the sockets at which it listens.
+"""Creates the web server of a node and its listening sockets.
 
-Its connections are those of `server.http1`. Each address of the host gets a socket. Connections
-over TLS are accepted here, since the event loop would allow any number of unfinished handshakes.
+Connections use the protocol in `server.http1`. Each address of the host gets a socket. This module
+accepts TLS connections itself, because the event loop would allow any number of unfinished
+handshakes.
 """
 
 import asyncio
@@ -54,7 +55,7 @@ class WebServer:
         self.state = ServerState()
         self._connect = partial(BoundedProtocol, config, self.state, {})
         self._closers: list[Callable[[], object]] = []
-        self._handshakes: dict[asyncio.Task[None], float] = {}  # since when; oldest first
+        self._handshakes: dict[asyncio.Task[None], float] = {}  # start times, oldest first
 
     async def start(self, listeners: Iterable[socket.socket]) -> None:
         """Serve on duplicates of the sockets, so that clients queue on them after `stop`."""
@@ -94,7 +95,7 @@ class WebServer:
             await asyncio.wait([oldest], timeout=_POLL_SECONDS)
 
     async def _shake_hands(self, wire: socket.socket) -> None:
-        with contextlib.suppress(OSError):  # it speaks no TLS, does not trust us, or has left
+        with contextlib.suppress(OSError):  # no TLS, untrusted certificate, or disconnect
             await asyncio.get_running_loop().connect_accepted_socket(
                 self._connect, wire, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
             )
@@ -111,7 +112,7 @@ class WebServer:
         connections, tasks = cast("set[BoundedProtocol]", self.state.connections), self.state.tasks
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_SECONDS):
-                await asyncio.sleep(_POLL_SECONDS)  # for those that were just accepted
+                await asyncio.sleep(_POLL_SECONDS)  # let newly accepted connections register
                 while connections or tasks:
                     for connection in tuple(connections):
                         connection.shutdown()
@@ -191,10 +192,11 @@ def listen_on_cluster_port(settings: Settings) -> Iterator[list[socket.socket]]:
 
 
 def listen_at(host: str, port: int, flag: str) -> list[socket.socket]:
-    """Listen at all addresses of a host, at one port; the caller closes the sockets.
+    """Listen on one port at all addresses of a host. The caller closes the sockets.
 
-    Port 0 takes any free one; ``flag`` is what chooses the port, for the error. It fails if the
-    port is taken at one of the addresses, or if this machine has none of them.
+    Port 0 selects a free port. ``flag`` is the option that sets the port, for the error message.
+    The call fails if the port is in use at any address, or if this machine has none of the
+    addresses.
     """
     try:
         return _listen(host, port)
@@ -236,7 +238,7 @@ def _listen(host: str, port: int) -> list[socket.socket]:
 def _open(
     family: socket.AddressFamily, address: tuple[object, ...], *, is_alone: bool
 ) -> socket.socket:
-    # With the protocol named, asyncio turns off Nagle's algorithm, which would delay answers.
+    # With an explicit protocol, asyncio disables Nagle's algorithm, which would delay responses.
     listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -87,7 +87,8 @@ def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -
         return AdoptionResult(None)
     context = finding.had.context
     known = [version for version in live if covers(context, version.dot)]
-    # Without a base hash if the peer deleted an older version: the newer ones stay, in conflict.
+    # If the peer deleted an older version, omit the base hash, so that newer versions survive as a
+    # conflict.
     best = max(known or live, key=lambda version: version.rank)
     base = best.content.hash if len(known) == len(live) == 1 else b""
     draft.write(finding.path, state_of(best, deleted=True, base=base, author=NOBODY), context)
@@ -95,12 +96,12 @@ def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -
 
 
 def _known_context(finding: ReportedState, entry: Entry) -> Vector | None:
-    """Return the context of the reported state, if a version here equals or replaced it."""
+    """Return the reported state's context, if a local version equals or replaced it."""
     equal = [version for version in entry.versions if _is_same(finding, version)]
     if equal:
         return union(*(union(version.vector, (version.dot,)) for version in equal))
     had: Vector = () if finding.had is None else finding.had.context
-    # The peer reports a state that a version here was edited from, and has not seen that edit yet.
+    # The peer reports the base of a local edit, and has not seen that edit yet.
     is_older = any(
         not version.deleted
         and version.kind == finding.kind

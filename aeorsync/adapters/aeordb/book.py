@@ -79,8 +79,8 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True):
     cursor: str | None = None  # root in the last response, or None for a full listing
     filters: str = ""  # the connection's filters at that time, as comparable text
     listing: int = 0  # number of the last full listing
-    epoch: int = 0  # epoch of our own feed then
-    seq: int = 0  # last ``seq`` of our own feed then
+    epoch: int = 0  # epoch of the local feed at that time
+    seq: int = 0  # last ``seq`` of the local feed at that time
     synced_at: int = 0  # when, in milliseconds since the Unix epoch
 
 
@@ -163,7 +163,7 @@ class AeordbPeerBook:
         return None if row is None else bytes(row[0])
 
     def unlisted(self, link: int, listing: int, after: bytes, limit: int) -> list[bytes]:
-        """Return keys that the peer had and a full listing lacks; ascending, past ``after``."""
+        """Return the sorted keys past ``after`` that are missing from a full listing."""
         sql = "SELECT key FROM had WHERE link = ? AND key > ? AND listing < ? ORDER BY key LIMIT ?"
         return [bytes(row[0]) for row in self._all(sql, link, after, listing, limit)]
 

@@ -117,11 +117,11 @@ class AeordbBatch:
     new_changes: list[ReportedState] = field(
         default_factory=list
     )  # changes that clients made on the peer
-    # The chunks of the files among these, by key.
+    # The chunks of the files in `new_changes`, by key.
     ids: dict[bytes, "_File"] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
     changed: int = 0  # number of versions made here
-    conflicts: int = 0  # number of paths that are in conflict since
+    conflicts: int = 0  # number of paths that are now in conflict
     chunks: int = 0  # number of chunks fetched
 
 

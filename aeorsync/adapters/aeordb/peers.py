@@ -149,13 +149,13 @@ class AeordbPeers:
         self._wall = wall
 
     async def connect(self, link: Link, remote: PeerClient) -> AeordbSession:
-        """Find out which AeorDB node answers at the address of a link, and begin a session.
+        """Identify the AeorDB node of a peer connection, and start a session.
 
         Raises:
-            AwayError: This node may not exchange anything yet; see `cluster.members.absence`.
-            ConflictError: Another link leads to that node.
+            AwayError: This node may not sync yet. See `cluster.members.absence`.
+            ConflictError: Another peer connection leads to that node.
             DeniedError: This node has a shared store.
-            UnavailableError: No AeorDB node answers.
+            UnavailableError: No AeorDB node responds.
         """
         if link.context.absence is not None:
             await link.context.absence.require_may_sync()
@@ -198,7 +198,7 @@ class AeordbPeers:
         return reply
 
     def page(self, link: int, since: str | None, reader_filter: ReaderFilter) -> DiffReply:
-        """Return one page of changes for the peer of a link. Blocking."""
+        """Return one page of changes for a peer connection. Blocking."""
         repository, book, mark = self._repository, self._book, reader_filter.given.mark
         token = None if since is None else parse_token(since)
         if token is not None and token.given not in {"", mark}:
@@ -314,7 +314,7 @@ class AeordbPullers:
     links_book: LinkStore
 
     async def find(self, request: StatesRequest) -> AeordbPuller:
-        """Identify the AeorDB node that sent a request, and pull from it if there is a link."""
+        """Identify the AeorDB node that sent a request, and pull from it if it is a peer."""
         links, since = list(self.links.values()), request.since
         token = None if since is None else parse_token(since)
         known = None if token is None else self.links.get(token.link)

@@ -54,7 +54,7 @@ class AeordbHealth(msgspec.Struct, frozen=True):
 
 
 class AeordbFile(msgspec.Struct, frozen=True, gc=False):
-    """A file as it is sent; its hash depends on the node, and so is not read."""
+    """A file in a diff response. Its hash depends on the node, so it is ignored."""
 
     path: str
     chunk_hashes: list[str]
@@ -63,7 +63,7 @@ class AeordbFile(msgspec.Struct, frozen=True, gc=False):
 
 
 class AeordbLink(msgspec.Struct, frozen=True, gc=False):
-    """A symlink as it is sent."""
+    """A symlink in a diff response."""
 
     path: str
     target: str
@@ -149,7 +149,7 @@ class AeordbRemote:
         return self._parse(response, AeordbDiff)
 
     async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-        """Fetch chunks, without those that the node does not hold; their bytes are not checked."""
+        """Fetch chunks without verifying them. Chunks that the node lacks are omitted."""
         wanted = {name.hex(): name for name in ids}
         body = msgspec.json.encode(_ChunksRequest(list(wanted)))
         response = await self._read("/sync/chunks", body, MAX_BATCH, CHUNKS_S)
@@ -183,7 +183,7 @@ class AeordbPeer:
     remote: AeordbRemote
     node: str  # its node id, as text
     node_id: int | None  # its node id, if that is valid here; else None
-    root: str = ""  # its root in the last pull; its requests are recognised by that
+    root: str = ""  # its root at the last pull, which identifies its requests
     is_first: bool = True  # whether no cycle has succeeded yet
     clock: ClockEstimate = field(default_factory=ClockEstimate)  # estimated offset of its clock
 

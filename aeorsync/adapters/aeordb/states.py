@@ -1,21 +1,22 @@
 """Derives versions from the states that an AeorDB node reports, which have no history.
 
-An AeorDB node identifies a state by its bytes alone. So for each of its paths we keep the state it
-*had* when we last looked (a mark, and the vector of versions it has thereby seen), and the states
-we have *given* it since. A state that it reports is then one of three things:
+An AeorDB node identifies a state by its bytes alone. For each of its paths, this node therefore
+stores the last observed state (``had``: a mark, and the vector of the versions that the peer has
+seen) and the states sent to the peer since (``given``). A reported state is then one of three
+things:
 
-    reported state                          meaning                        result
-    --------------                          -------                        ------
-    the state it had                        nothing happened there         nothing
-    a version of ours, or a state we gave   it took that from us, or made  nothing; it has that now
-    it since                                the very same change
-    anything else, also a deletion          a client changed it there      a version, whose context
-                                                                           is that of the state it
-                                                                           had
+    reported state              meaning                           result
+    --------------              -------                           ------
+    the last observed state     nothing changed on the peer       nothing
+    a local version, or a       the peer received it from this    recorded as the peer's state
+    state sent since            node, or made the same change
+    anything else, including    a client changed the path on      a new version, with the context
+    a deletion                  the peer                          of the last observed state
 
-A *mark* is a hash of a state in AeorDB's form: files are cut into pieces of 262 144 bytes, and
-symlinks have absolute targets. It does not depend on how we cut a file. So when the AeorDB node
-reports a file that we sent it, we recognise the file without fetching it.
+A *mark* is a hash of a state in AeorDB's form: files are split into chunks of 262,144 bytes, and
+symlinks have absolute targets. A mark does not depend on how aeorsync chunks a file. When the
+AeorDB node reports a file that it received from this node, the file is therefore recognized
+without being fetched.
 """
 
 import struct
@@ -67,7 +68,7 @@ class Token(NamedTuple):
 
 
 def file_mark(ids: Iterable[bytes]) -> bytes:
-    """Return the mark of a file, from the ids of the pieces that AeorDB cuts it into."""
+    """Return the mark of a file, from the ids of its chunks in AeorDB's chunking."""
     whole = blake3(b"aeordb file\0")
     for name in ids:
         whole.update(name)

@@ -1,1 +1,1 @@
-"""The cluster port, at which nodes of dnsplane exchange DNS records, and their dashboard."""
+"""Compatibility with dnsplane: the cluster port for DNS records, and dashboard data."""

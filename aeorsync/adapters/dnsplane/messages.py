@@ -1,4 +1,4 @@
-"""Describes the messages of the cluster port, which nodes of dnsplane speak, too. Sans-I/O.
+"""Defines the messages of the cluster port, which dnsplane nodes use too. Sans-I/O.
 
     frame    length u32, big-endian ‖ one JSON object in UTF-8, at most `MAX_FRAME` bytes
 
@@ -12,7 +12,7 @@
                                                                admin_config_fail {message}
     any other type                                             nothing
 
-Fields that a message does not need are skipped, and null is as good as absent.
+Unknown fields are ignored, and null is equivalent to an absent field.
 """
 
 import struct
@@ -123,7 +123,7 @@ _decode = msgspec.json.Decoder(Asked).decode
 
 
 def encode(message: Answer | Asked) -> bytes:
-    """Return the frame of a message; one over `MAX_FRAME` is refused."""
+    """Encode a message as a frame. A message larger than `MAX_FRAME` is rejected."""
     body = msgspec.json.encode(message)
     if len(body) > MAX_FRAME:
         raise BadRequestError(f"a message has at most {MAX_FRAME} bytes; this has {len(body)}")

@@ -55,7 +55,10 @@ class ClusterPort:
     """The state shared by all clients of the port. Use it from a single event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
-        """``given`` is what the node was started with; ``settings`` have the changes since."""
+        """Initialize the port.
+
+        ``given`` holds the node's startup settings, and ``settings`` includes later overrides.
+        """
         self._node = node
         self._admin = Admin(node, given, settings)
         self._files = RecordFiles(node.repository)
@@ -215,7 +218,7 @@ class Admin:
     """The remotely changeable settings of a node. Use it from a single event loop."""
 
     def __init__(self, node: Node, given: Settings, settings: Settings) -> None:
-        """Begin with ``settings``; ``given`` is what the node was started with."""
+        """Start with ``settings``. ``given`` holds the node's startup settings."""
         self.token = settings.cluster_token  # authenticates clients of the port
         self._node = node
         self._given = given
@@ -232,7 +235,7 @@ class Admin:
             values, peers = _checked(change)
             member = self._node.member
             async with self._turn:
-                # First, since the settings of the node may refuse it.
+                # Change the role first, because the node's settings may forbid it.
                 if role := _role(change):
                     await bridge.await_result(member.roles.change(member.node_id, role))
                 await bridge.run(save_changes, self._given, self._node.repository, values)
@@ -275,7 +278,7 @@ def _role(change: AdminChange) -> dict[str, bool | None]:
 
 
 def _checked(change: AdminChange) -> tuple[dict[str, object], list[str]]:
-    """Return the new values by the names of `Settings`, and the URLs of peers."""
+    """Validate a change. Return the new values by `Settings` field, and the peer URLs."""
     values: dict[str, object] = {}
     token, interval_s = change.cluster_auth_token, change.cluster_sync_interval_seconds
     if token:

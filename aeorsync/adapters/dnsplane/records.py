@@ -1,17 +1,18 @@
-"""Translates between files and the records that the nodes of dnsplane exchange.
+"""Translates between files and the DNS records that dnsplane nodes exchange.
 
-A record is a JSON object, and a file of the folder `FOLDER`:
+A record is a JSON object, stored as a file in the folder `FOLDER`:
 
     /dnsrecords/www.example.com-A-3f0c9a51b7d2.json
 
-*People may name their files as they like*, as long as the names end in ``.json``. Name, type and
-value say which record it is, so a node that sends it back changes this file and makes no other.
+*Users may choose any file name* that ends in ``.json``. A record is identified by its name, type
+and value, so a node that sends it back updates the existing file instead of creating another.
 
-*A snapshot deletes only what its node wrote*, and only if nobody has changed it since. Each node
-has a mark of its own as an author (`core.dots`), so this is known of every version, also on the
-other nodes of the cluster.
+*A snapshot deletes only records that its own node wrote*, and only if nobody has changed them
+since. Each node has its own author mark (`core.dots`), so every node of the cluster knows the
+author of every version.
 
-`Senders` remembers how far each of these nodes has come, and numbers what this node sends.
+`Senders` tracks the last snapshot of each dnsplane node, and numbers the snapshots that this node
+sends.
 """
 
 import re
@@ -93,7 +94,7 @@ def parse_record(text: bytes | msgspec.Raw) -> tuple[bytes, bytes, str]:
 
 
 def mark_of_sender(node_id: str) -> int:
-    """Return the mark that a node of dnsplane has as an author; see `core.dots`."""
+    """Return the author mark of a dnsplane node. See `core.dots`."""
     name = blake3(node_id.encode(), derive_key_context="aeorsync 2026 cluster port sender")
     return int.from_bytes(name.digest(4)) or 1
 
@@ -183,7 +184,7 @@ def import_snapshot(
 
 
 def _is_replaced(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -> bool:
-    """Whether a node sends another text for a record, and nobody else has changed it later."""
+    """Whether a received record differs from the stored one and is not outdated."""
     version = known.version
     changed_s = min(version.mtime // 1_000_000_000, version.updated // 1000)
     is_stale = version.author != mark and 0 < (at_s or 0) < changed_s
@@ -202,7 +203,7 @@ def _target_path(view: View, known: RecordFile | None, name: str) -> tuple[TreeP
 
 
 def _seen(record: RecordFile) -> Vector:
-    """Return what a node of dnsplane may have seen of a file: nothing that lost a conflict."""
+    """Return the context that a dnsplane node has seen, which excludes conflict losers."""
     is_disputed = visible_versions(record.entry).losers
     return record.version.context if is_disputed else record.entry.context
 

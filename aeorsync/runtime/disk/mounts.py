@@ -95,7 +95,7 @@ def inside(folder: str) -> frozenset[str]:
 
 
 def _rows() -> list[list[bytes]]:
-    """Return the fields of all mounts of this process: number, parent, device, root, point ..."""
+    """Return the fields of each mount: ID, parent ID, device, root, mount point and so on."""
     return [line.split(b" ") for line in _TABLE.read_bytes().splitlines()]
 
 
@@ -127,7 +127,10 @@ def is_plain(kind: str) -> bool:
 
 
 def is_shared(kind: str) -> bool:
-    """Whether other machines may change it unseen by this kernel: NFS, SMB, most of FUSE."""
+    """Whether other machines can change files without this kernel noticing.
+
+    This is true of NFS, SMB and most FUSE file systems.
+    """
     return bool(kind) and not is_linux(kind) and kind not in _OTHER_DISKS
 
 

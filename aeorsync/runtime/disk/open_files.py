@@ -1,4 +1,4 @@
-"""Opens files and folders of the user for reading."""
+"""Opens the user's files and folders for reading."""
 
 import os
 from collections.abc import Iterator
@@ -17,15 +17,15 @@ def open_to_read(name: str, folder: int) -> int:
     try:
         return os.open(name, _READ | _QUIET, dir_fd=folder)
     except PermissionError:
-        # Only the owner of a file may use O_NOATIME. Or we may not read the file at all.
+        # O_NOATIME requires owning the file. If the file is unreadable, this call fails too.
         return os.open(name, _READ, dir_fd=folder)
 
 
 def entries(folder: int) -> Iterator[os.DirEntry[str]]:
-    """List a folder that is held open.
+    """List the entries of an open folder.
 
-    The folder is opened again for this, because some disks list an open folder only once: on sshfs
-    it is empty the second time.
+    The folder is reopened, because some file systems list an open folder only once. On sshfs, the
+    second listing is empty.
     """
     handle = os.open(".", _LIST, dir_fd=folder)
     try:

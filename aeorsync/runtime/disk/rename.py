@@ -1,19 +1,19 @@
-"""Renames files without overwriting others, by Linux' ``renameat2`` or a replacement for it.
+"""Renames files without overwriting, using Linux's ``renameat2`` or a fallback.
 
-    call            what it guarantees
-    ----            ------------------
-    rename_new      the new name must be free, else FileExistsError and nothing happened
-    exchange        two names swap their files in one step, so no file is ever without a name
+    call            guarantee
+    ----            ---------
+    rename_new      raises FileExistsError and changes nothing if the new name exists
+    exchange        swaps two names atomically, so no file is ever without a name
 
-Names are single components in folders that are held open. Visible at once; durable after
+Names are single components in open folders. A rename is visible immediately, and durable after
 `durable.sync_handle` of the folders.
 
-Some file systems have no ``renameat2`` (NFS, most of FUSE). There `rename_new` makes a hard link
-and removes the old name, which is as safe for files, and `exchange` raises `NoExchangeError`. Some
-have no hard links either (exFAT through FUSE, phones, some of SMB), and folders cannot be linked
-anywhere. In these cases `rename_new` checks that the name is free, and then renames. A file that
-another program creates under that name in between, within microseconds, is lost; these file
-systems offer no safer call.
+Some file systems lack ``renameat2`` (NFS, most FUSE file systems). There, `rename_new` creates a
+hard link and removes the old name, which is equally safe for files, and `exchange` raises
+`NoExchangeError`. Some also lack hard links (exFAT through FUSE, phones, some SMB servers), and
+folders can never be linked. In these cases `rename_new` checks that the name is free and then
+renames. If another program creates a file with that name in the microseconds between, that file is
+lost. These file systems offer no safer call.
 """
 
 import ctypes
@@ -40,12 +40,13 @@ _renameat2: Callable[..., int] | None = getattr(
 
 
 def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
-    """Give an entry another name, which must be free.
+    """Rename an entry to a name that must not exist.
 
-    Returns the inode number of the entry under the new name if it changed, else 0. It changes on
-    some FUSE file systems (sshfs), which number names instead of files. Raises `FileExistsError`
-    if the name is taken; nothing happened. Raises `OSError` if the system refused; nothing
-    happened.
+    Returns the entry's new inode number if it changed, or 0. It changes on some FUSE file systems
+    (sshfs), which number names instead of files.
+
+    Raises `FileExistsError` if the name exists, and `OSError` for other failures. In both cases
+    nothing was changed.
     """
     if _rename(folder, name, to_folder, to_name, _NOREPLACE):
         return 0
@@ -66,17 +67,17 @@ def rename_new(folder: int, name: str, to_folder: int, to_name: str) -> int:
 
 
 def exchange(folder: int, name: str, to_folder: int, to_name: str) -> None:
-    """Swap the files or folders of two names.
+    """Atomically swap two files or folders.
 
-    Raises `NoExchangeError` if the file system cannot do this; nothing happened. Raises `OSError`
-    if the system refused, or a name does not exist; nothing happened.
+    Raises `NoExchangeError` if the file system does not support this, and `OSError` if a name does
+    not exist or the call fails. In both cases nothing was changed.
     """
     if not _rename(folder, name, to_folder, to_name, _EXCHANGE):
         raise NoExchangeError(errno.EOPNOTSUPP, "this file system cannot swap two names")
 
 
 def replace(folder: int, name: str, to_folder: int, to_name: str) -> None:
-    """Give an entry another name, and replace any entry that has this name."""
+    """Rename an entry, replacing any entry that has the new name."""
     os.rename(name, to_name, src_dir_fd=folder, dst_dir_fd=to_folder)
 
 
