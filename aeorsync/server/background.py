@@ -96,10 +96,10 @@ class Background:
 
         store = cast("SharedStore", self.node.repository.store)
         url = process_url(self.settings, port, await bridge.run(store.own_address))
-        caretaking = LeaderElection(self.node, store, url, self._work, restart)
-        await caretaking.check_lease()
-        self.supervisor.start("caretaker", caretaking.run)
-        self.supervisor.start("news", caretaking.follow_other_processes)
+        election = LeaderElection(self.node, store, url, self._work, restart)
+        await election.check_lease()
+        self.supervisor.start("caretaker", election.run)
+        self.supervisor.start("news", election.follow_other_processes)
 
     async def _work(self) -> None:
         node, supervisor = self.node, self.supervisor
@@ -196,8 +196,8 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
     """Return a background loop that submits tasks when they are due."""
 
     async def loop() -> None:
-        looked_ms = node.wall.now_ms()
-        began = rested = node.wall.monotonic()
+        last_check_ms = node.wall.now_ms()
+        began = last_trim = node.wall.monotonic()
         pressed = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
         spare = _GcTrigger(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SPARE_S)
         while True:
@@ -206,19 +206,19 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             await spare.submit_if_due()
             await asyncio.sleep(poll_s)
             now_ms = node.wall.now_ms()
-            if node.wall.monotonic() - rested > _CACHE_TRIM_S:
-                rested = node.wall.monotonic()
+            if node.wall.monotonic() - last_trim > _CACHE_TRIM_S:
+                last_trim = node.wall.monotonic()
                 node.repository.rest()
                 node.files.sorted_folders.rest()
                 node.files.told.tidy()
                 resources.release_memory()
-            for item in due_items(node.tasks.schedule.all(), looked_ms, now_ms, node.gc_interval):
+            for item in due_items(node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval):
                 await _submit_task(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(
                 node, now_ms
             ):
                 await _submit_task(node, "gc", {}, OVERDUE)
-            looked_ms = now_ms
+            last_check_ms = now_ms
 
     return loop
 
