@@ -63,15 +63,15 @@ class LeaderElection:
             elif address is None and not self._is_working:
                 self._is_working = True
                 log.info("this process looks after the node")
-                beating = asyncio.create_task(self._keep_lease())
+                lease_renewal = asyncio.create_task(self._keep_lease())
                 try:
                     await self._work()
                 except Exception:
                     self._restart()  # otherwise it would keep the lease with partial work
                     raise
                 finally:
-                    beating.cancel()
-                    await asyncio.wait([beating])
+                    lease_renewal.cancel()
+                    await asyncio.wait([lease_renewal])
             elif address is not None and self._is_working:
                 log.warning("another process looks after the node now", url=address)
                 self._restart()
@@ -108,11 +108,11 @@ class LeaderElection:
 
     async def _follow(self, news: CommitListener) -> None:
         """Follow the notifications until the connection is lost."""
-        loop, heard = asyncio.get_running_loop(), asyncio.Event()
+        loop, notified = asyncio.get_running_loop(), asyncio.Event()
 
         def take() -> None:
             if news.take():
-                heard.set()
+                notified.set()
             if not news.is_open:
                 loop.remove_reader(news.fileno())
 
@@ -121,8 +121,8 @@ class LeaderElection:
             while news.is_open:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_POLL_S):
-                        await heard.wait()
-                heard.clear()
+                        await notified.wait()
+                notified.clear()
                 await self._node.caretaker.catch_up()
         finally:
             self._news = None
