@@ -151,8 +151,8 @@ class Finder:
         if not before or self._question.looks == "content":
             return
         words = _all(word.name_query() for word in self._question.words)
-        asked = f"{words} AND {self._hints}" if self._hints else words
-        for number, key in self._index.execute(_NAMES, (asked, before)):
+        bindings = f"{words} AND {self._hints}" if self._hints else words
+        for number, key in self._index.execute(_NAMES, (bindings, before)):
             score = self._name_score(key)
             if score is not None and self._question.allows(key, "name"):
                 yield number, SearchMatch(key, score)
@@ -168,14 +168,14 @@ class Finder:
             return
         words = " AND ".join(word.text_query() for word in self._question.words)
         hints = self._hints
-        for query, patience in (
+        for query, max_misses in (
             (_LATEST_HINTED if hints else _LATEST, _MAX_MISSES),
             (_TEXTS, _MAX_MISSES if hints else inf),
             (_TEXTS_HINTED, inf),  # last, because it also collects all hint matches
         ):
-            left, is_read = patience, ":words" not in query
-            asked = {"before": before, "words": words, "hints": hints}
-            for [number] in self._index.execute(query, asked):
+            left, is_read = max_misses, ":words" not in query
+            bindings = {"before": before, "words": words, "hints": hints}
+            for [number] in self._index.execute(query, bindings):
                 [[key, text]] = self._index.execute(_ENTRY, (number,))
                 is_open = text is not None and self._is_content_candidate(key)
                 fits = is_open and (not is_read or self._text_matches(text))
