@@ -119,15 +119,15 @@ class Search:
 
         Raises `UnavailableError` if the indexer is not running and nothing is indexed.
         """
-        patience = CATCH_UP_TIMEOUT_S
+        timeout_s = CATCH_UP_TIMEOUT_S
         if not await bridge.run(self._path.exists):
-            patience, self._whole = FIRST_S, -1
+            timeout_s, self._whole = FIRST_S, -1
             self._wanted.set()
             if self._news is not None:  # the index file was deleted
                 self._news.wake()
         seq = self._repository.head.seq
         with suppress(TimeoutError):
-            async with asyncio.timeout(patience), self._stepped:
+            async with asyncio.timeout(timeout_s), self._stepped:
                 await self._stepped.wait_for(lambda: self._whole >= seq or self._problem)
         if self._problem and not self._follower.counts.entries:
             raise UnavailableError(f"the search indexer is not running: {self._problem}")
