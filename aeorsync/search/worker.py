@@ -70,10 +70,10 @@ class Worker:
                 if isinstance(error, ConnectionError):  # exiting: let it write its error
                     with suppress(subprocess.TimeoutExpired):
                         process.wait(_ENDS_S)
-                had_begun, said = self._has_begun, self.stop()
-                if said and not had_begun:
-                    raise LostWorkerError(f"its process does not start: {said}") from error
-                raise LostWorkerError(f"{error} ({said})" if said else str(error)) from error
+                had_begun, stderr_output = self._has_begun, self.stop()
+                if stderr_output and not had_begun:
+                    raise LostWorkerError(f"its process does not start: {stderr_output}") from error
+                raise LostWorkerError(f"{error} ({stderr_output})" if stderr_output else str(error)) from error
             self._has_begun = True
             result, refusal = msgspec.msgpack.decode(answer)
             if refusal is not None:
@@ -92,8 +92,8 @@ class Worker:
                 return ""
             process.kill()
             process.communicate()
-            with os.fdopen(self._stderr_fd, "rb") as said:
-                lines = said.read().decode(errors="replace").split("\n")
+            with os.fdopen(self._stderr_fd, "rb") as stderr_output:
+                lines = stderr_output.read().decode(errors="replace").split("\n")
             return next(
                 (line.strip()[:_MAX_STDERR_CHARS] for line in lines[::-1] if line.strip()), ""
             )
@@ -125,21 +125,21 @@ class Worker:
             # -P keeps the working directory off the import path.
             command = [sys.executable, "-P", "-m", "aeorsync.search.process", str(self.path)]
             self._has_begun = False
-            self._stderr_fd, says = os.pipe()
-            os.set_blocking(says, False)  # drop excess output instead of blocking
+            self._stderr_fd, stderr_write_fd = os.pipe()
+            os.set_blocking(stderr_write_fd, False)  # drop excess output instead of blocking
             try:
                 self._process = subprocess.Popen(  # noqa: S603  # our own module
                     command,
                     stdin=subprocess.PIPE,
                     stdout=subprocess.PIPE,
-                    stderr=says,
+                    stderr=stderr_write_fd,
                     bufsize=0,
                 )
             except BaseException:
                 os.close(self._stderr_fd)
                 raise
             finally:
-                os.close(says)
+                os.close(stderr_write_fd)
         return self._process
 
 
