@@ -130,31 +130,31 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     if context.link.start_time is not None:
         text = "an AeorDB node does not say when its files were written"
         raise ConflictError(f"{text}; take the start_time from this link")
-    followed = await bridge.run(_load_progress, context)
+    progress = await bridge.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await bridge.run(context.book.acked, context.link.id)
-    response, is_listing = await observe(context, followed)
+    response, is_listing = await observe(context, progress)
     if is_listing:
-        followed = msgspec.structs.replace(followed, listing=followed.listing + 1)
+        progress = msgspec.structs.replace(progress, listing=progress.listing + 1)
         # The number is stored before the listing starts and is never reused, because an
         # interrupted listing proves nothing about missing paths.
-        await bridge.run(_save_progress, context, followed)
+        await bridge.run(_save_progress, context, progress)
     told, problems = merge_changes(response)
     report = Report(told=len(told), root=response.root_hash, is_comparable=False)
     report = _with_problems(report, problems)
     wanted = context.link.filter
     for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
-        report = await _apply_batch(context, group, wanted, followed, report)
+        report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
-            await bridge.run(_list, context, group, followed.listing)
+            await bridge.run(_list, context, group, progress.listing)
     if is_listing:
-        report = await _apply_unlisted_deletions(context, wanted, followed, report)
-    report = await _apply_unreported_deletions(context, wanted, followed, response, report)
+        report = await _apply_unlisted_deletions(context, wanted, progress, report)
+    report = await _apply_unreported_deletions(context, wanted, progress, response, report)
     if not report.is_partial and not context.deferred:
-        followed = msgspec.structs.replace(
-            followed, cursor=response.root_hash, synced_at=context.now_ms
+        progress = msgspec.structs.replace(
+            progress, cursor=response.root_hash, synced_at=context.now_ms
         )
-        await bridge.run(_save_progress, context, followed)
+        await bridge.run(_save_progress, context, progress)
     return report
 
 
@@ -162,14 +162,14 @@ async def _apply_batch(
     context: AeordbContext,
     group: Sequence[AeordbChange],
     wanted: Filter,
-    followed: PullProgress,
+    progress: PullProgress,
     report: Report,
 ) -> Report:
     part = await bridge.run(make_batch, context, group, wanted)
     await _fetch(context, part)
     await bridge.run(_hash_files, context, part)
     await _adopt_all(context, part)
-    await bridge.run(_record_states, context, part.seen, followed)
+    await bridge.run(_record_states, context, part.seen, progress)
     report = msgspec.structs.replace(
         report,
         changed=report.changed + part.changed,
@@ -180,22 +180,22 @@ async def _apply_batch(
 
 
 async def _apply_unlisted_deletions(
-    context: AeordbContext, wanted: Filter, followed: PullProgress, report: Report
+    context: AeordbContext, wanted: Filter, progress: PullProgress, report: Report
 ) -> Report:
     """Apply deletions for known paths that are missing from a full listing."""
     after, link = b"", context.link.id
-    listing = followed.listing
+    listing = progress.listing
     while keys := await bridge.run(context.book.unlisted, link, listing, after, MAX_BATCH_PATHS):
         after = keys[-1]
         gone = [AeordbChange(from_key(key), None) for key in keys]
-        report = await _apply_batch(context, gone, wanted, followed, report)
+        report = await _apply_batch(context, gone, wanted, progress, report)
     return report
 
 
 async def _apply_unreported_deletions(
     context: AeordbContext,
     wanted: Filter,
-    followed: PullProgress,
+    progress: PullProgress,
     response: AeordbDiff,
     report: Report,
 ) -> Report:
@@ -213,22 +213,22 @@ async def _apply_unreported_deletions(
         had = await bridge.run(book.had, link, keys)
         gone = [key for key in keys if key not in had and from_key(key) not in live]
         changes_made = [AeordbChange(from_key(key), None) for key in gone]
-        report = await _apply_batch(context, changes_made, wanted, followed, report)
+        report = await _apply_batch(context, changes_made, wanted, progress, report)
     return report
 
 
 # Observe
 
 
-async def observe(context: AeordbContext, followed: PullProgress) -> tuple[AeordbDiff, bool]:
+async def observe(context: AeordbContext, progress: PullProgress) -> tuple[AeordbDiff, bool]:
     """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
-    response = _check(context, await context.remote.diff(followed.cursor, current))
-    if followed.cursor is not None:
-        if not await _is_listing(context, followed, response, current):
+    response = _check(context, await context.remote.diff(progress.cursor, current))
+    if progress.cursor is not None:
+        if not await _is_listing(context, progress, response, current):
             return response, False
         response = _check(context, await context.remote.diff(None, current))
-    if followed.listing and not await bridge.run(_lists_known_path, context, response):
+    if progress.listing and not await bridge.run(_lists_known_path, context, response):
         _log.warning("peer has lost its data; sending it again", peer=context.link.address)
         await bridge.run(context.book.reset_peer, context.link.id)
     return response, True
@@ -267,7 +267,7 @@ def merge_changes(response: AeordbDiff) -> tuple[list[AeordbChange], list[Proble
 
 
 async def _is_listing(
-    context: AeordbContext, followed: PullProgress, response: AeordbDiff, current: str
+    context: AeordbContext, progress: PullProgress, response: AeordbDiff, current: str
 ) -> bool:
     """Return whether a peer sent a full listing because it did not know the old root.
 
@@ -276,7 +276,7 @@ async def _is_listing(
     cycle of a connection, and whenever the root changed without any listed change.
     """
     changes = response.changes
-    if response.root_hash == followed.cursor or any(
+    if response.root_hash == progress.cursor or any(
         (
             changes.files_modified,
             changes.symlinks_modified,
@@ -564,34 +564,34 @@ def _expected(file: _File) -> int:
 def _load_progress(context: AeordbContext) -> PullProgress:
     """Return the stored pull progress, or a fresh start if it is no longer valid."""
     book, link, repository = context.book, context.link, context.repository
-    followed = book.followed(link.id)
-    if followed is not None and (
-        followed.node != context.node or not repository.has_given_out(followed.epoch, followed.seq)
+    progress = book.followed(link.id)
+    if progress is not None and (
+        progress.node != context.node or not repository.has_given_out(progress.epoch, progress.seq)
     ):
         # The peer has a different database, or this node was restored from an older copy and lacks
         # changes that it had pulled.
         book.reset_peer(link.id)
-        followed = None
-    if followed is None:
+        progress = None
+    if progress is None:
         return PullProgress(node=context.node, filters=context.filters)
-    if followed.filters != context.filters:
-        followed = msgspec.structs.replace(followed, cursor=None, filters=context.filters)
-    return followed
+    if progress.filters != context.filters:
+        progress = msgspec.structs.replace(progress, cursor=None, filters=context.filters)
+    return progress
 
 
-def _save_progress(context: AeordbContext, followed: PullProgress) -> None:
+def _save_progress(context: AeordbContext, progress: PullProgress) -> None:
     repository = context.repository
-    place = msgspec.structs.replace(followed, epoch=repository.epoch, seq=repository.head.seq)
+    place = msgspec.structs.replace(progress, epoch=repository.epoch, seq=repository.head.seq)
     context.book.follow(context.link.id, place)
 
 
 def _record_states(
-    context: AeordbContext, seen: Mapping[bytes, KnownState | None], followed: PullProgress
+    context: AeordbContext, seen: Mapping[bytes, KnownState | None], progress: PullProgress
 ) -> None:
     # The position of this node's feed is stored first. If this node is restored from an older
     # copy, `_load_progress` then detects that the recorded states are invalid.
-    _save_progress(context, followed)
-    context.book.see(context.link.id, seen, followed.listing)
+    _save_progress(context, progress)
+    context.book.see(context.link.id, seen, progress.listing)
 
 
 def _list(context: AeordbContext, group: Sequence[AeordbChange], listing: int) -> None:
