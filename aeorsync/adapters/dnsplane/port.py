@@ -262,10 +262,10 @@ class Admin:
         places = await asyncio.gather(*map(member.links.discovery.locate, others))
         urls = [*(one.address for one in member.peers()), *filter(None, places)]
         known = {urlsplit(url).netloc: url for url in urls}
-        strange = [one for one in addresses if urlsplit(one).netloc not in known]
-        if strange:
-            _log.info("ignoring addresses that are not nodes of this cluster", peers=strange)
-        return [known[urlsplit(one).netloc] for one in addresses if one not in strange]
+        unknown_addresses = [one for one in addresses if urlsplit(one).netloc not in known]
+        if unknown_addresses:
+            _log.info("ignoring addresses that are not nodes of this cluster", peers=unknown_addresses)
+        return [known[urlsplit(one).netloc] for one in addresses if one not in unknown_addresses]
 
 
 def _role(change: AdminChange) -> dict[str, bool | None]:
