@@ -28,7 +28,7 @@ _OTHER_DISKS: Final = frozenset(
 )
 
 _SMB: Final = frozenset(("cifs", "smb3", "smbfs"))
-_TABLE: Final = Path("/proc/self/mountinfo")
+_MOUNTINFO: Final = Path("/proc/self/mountinfo")
 _ESCAPED: Final = re.compile(rb"\\([0-7]{3})")
 
 
@@ -96,7 +96,7 @@ def inside(folder: str) -> frozenset[str]:
 
 def _rows() -> list[list[bytes]]:
     """Return the fields of each mount: ID, parent ID, device, root, mount point and so on."""
-    return [line.split(b" ") for line in _TABLE.read_bytes().splitlines()]
+    return [line.split(b" ") for line in _MOUNTINFO.read_bytes().splitlines()]
 
 
 def _unescape(found: re.Match[bytes]) -> bytes:
