@@ -6,7 +6,7 @@ from typing import Final
 
 _READ: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY
 _LIST: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-_QUIET: Final = getattr(os, "O_NOATIME", 0)
+_NO_ATIME: Final = getattr(os, "O_NOATIME", 0)
 
 
 def open_to_read(name: str, folder: int) -> int:
@@ -15,7 +15,7 @@ def open_to_read(name: str, folder: int) -> int:
     ``name`` is a single component in the open ``folder``. A symlink is refused with an `OSError`.
     """
     try:
-        return os.open(name, _READ | _QUIET, dir_fd=folder)
+        return os.open(name, _READ | _NO_ATIME, dir_fd=folder)
     except PermissionError:
         # O_NOATIME requires owning the file. If the file is unreadable, this call fails too.
         return os.open(name, _READ, dir_fd=folder)
