@@ -25,8 +25,8 @@ from typing import Final
 
 _NOREPLACE: Final = 1
 _EXCHANGE: Final = 2
-_MISSING: Final = {errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}
-_NO_LINKS: Final = {errno.EPERM, errno.EMLINK, *_MISSING}
+_UNSUPPORTED_ERRNOS: Final = {errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP}
+_NO_LINKS: Final = {errno.EPERM, errno.EMLINK, *_UNSUPPORTED_ERRNOS}
 
 
 class NoExchangeError(OSError):
@@ -100,6 +100,6 @@ def _rename(folder: int, name: str, to_folder: int, to_name: str, flags: int) ->
     if not _renameat2(folder, os.fsencode(name), to_folder, os.fsencode(to_name), flags):
         return True
     code = ctypes.get_errno()
-    if code in _MISSING:
+    if code in _UNSUPPORTED_ERRNOS:
         return False
     raise OSError(code, os.strerror(code), name, None, to_name)
