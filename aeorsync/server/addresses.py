@@ -76,7 +76,7 @@ def _own_addresses(host: str) -> list[str]:
     return [ip if isinstance(ip, str) else ip[0] for ip in found]
 
 
-async def nearby(settings: Settings) -> str:
+async def lan_host(settings: Settings) -> str:
     """Return a name or address at which others in the local network reach this machine.
 
     This is its multicast DNS name if that resolves locally, or else an IP address. A node that
