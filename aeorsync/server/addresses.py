@@ -117,7 +117,7 @@ def known_url(settings: Settings, port: int) -> str | None:
     return None if is_guess else url
 
 
-def own_facts(settings: Settings, port: int) -> NodeFacts:
+def own_metadata(settings: Settings, port: int) -> NodeFacts:
     """Return the metadata that this node publishes to the other nodes.
 
     The default name is the host name. Nodes on one host would share that name, so a node on a

@@ -55,7 +55,7 @@ from aeorsync.runtime.resources import (
     release_memory,
     share_arenas,
 )
-from aeorsync.server.addresses import advertised_url, known_url, lan_host, own_facts, own_url
+from aeorsync.server.addresses import advertised_url, known_url, lan_host, own_metadata, own_url
 from aeorsync.server.background import Background, open_search, srv_peers
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
@@ -230,7 +230,7 @@ async def _start(
         versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
         own_url=own_url(settings, port),
         answers_at=advertised_url(settings, port),
-        facts=own_facts(settings, port),
+        facts=own_metadata(settings, port),
         stats=sync_stats,
         commits=bus,
         grave_retention_s=settings.grave_retention,
