@@ -58,7 +58,7 @@ PRESSED: Final = "pressed"
 SPARE: Final = "spare"
 """The schedule id of a task that was started because files belong on other nodes."""
 _HOUR_MS: Final = 3_600_000
-_PRESSED_S: Final = 600.0
+_INITIAL_GC_PAUSE_S: Final = 600.0
 _MAX_PRESSED_S: Final = 86_400.0
 """The initial and the maximum pause between collections on a full disk."""
 _MAX_SPARE_S: Final = 3600.0
@@ -237,7 +237,7 @@ class _GcTrigger:
         self._max_pause_s = max_pause_s
         self._cron = cron
         self._is_pressed = is_pressed
-        self._pause_s = _PRESSED_S
+        self._pause_s = _INITIAL_GC_PAUSE_S
         self._next_at = node.wall.monotonic()
 
     async def submit_if_due(self) -> None:
@@ -245,7 +245,7 @@ class _GcTrigger:
         now = self._node.wall.monotonic()
         if not (self._node.gc_interval and self._is_pressed()):
             if now > self._next_at + _MAX_PRESSED_S:
-                self._pause_s = _PRESSED_S
+                self._pause_s = _INITIAL_GC_PAUSE_S
         elif now >= self._next_at:
             self._next_at = now + self._pause_s
             self._pause_s = min(2 * self._pause_s, self._max_pause_s)
