@@ -59,7 +59,7 @@ SPARE: Final = "spare"
 """The schedule id of a task that was started because files belong on other nodes."""
 _HOUR_MS: Final = 3_600_000
 _INITIAL_GC_PAUSE_S: Final = 600.0
-_MAX_PRESSED_S: Final = 86_400.0
+_MAX_GC_PAUSE_S: Final = 86_400.0
 """The initial and the maximum pause between collections on a full disk."""
 _MAX_SPARE_S: Final = 3600.0
 """Longest pause between two collections because files belong elsewhere."""
@@ -231,7 +231,7 @@ class _GcTrigger:
         node: Node,
         cron: str,
         is_pressed: Callable[[], bool],
-        max_pause_s: float = _MAX_PRESSED_S,
+        max_pause_s: float = _MAX_GC_PAUSE_S,
     ) -> None:
         self._node = node
         self._max_pause_s = max_pause_s
@@ -244,7 +244,7 @@ class _GcTrigger:
         """Submit a collection if the condition holds and the pause has elapsed."""
         now = self._node.wall.monotonic()
         if not (self._node.gc_interval and self._is_pressed()):
-            if now > self._next_at + _MAX_PRESSED_S:
+            if now > self._next_at + _MAX_GC_PAUSE_S:
                 self._pause_s = _INITIAL_GC_PAUSE_S
         elif now >= self._next_at:
             self._next_at = now + self._pause_s
