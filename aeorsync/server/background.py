@@ -61,7 +61,7 @@ _HOUR_MS: Final = 3_600_000
 _INITIAL_GC_PAUSE_S: Final = 600.0
 _MAX_GC_PAUSE_S: Final = 86_400.0
 """The initial and the maximum pause between collections on a full disk."""
-_MAX_SPARE_S: Final = 3600.0
+_MAX_SURPLUS_GC_PAUSE_S: Final = 3600.0
 """Longest pause between two collections because files belong elsewhere."""
 _STARTUP_GRACE_S: Final = 600
 """Seconds after startup during which no overdue collection starts, to save resources."""
@@ -199,7 +199,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
         pressed = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
-        spare = _GcTrigger(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SPARE_S)
+        spare = _GcTrigger(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S)
         while True:
             await bridge.run(node.repository.store.room.keep)
             await pressed.submit_if_due()
