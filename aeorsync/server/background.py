@@ -48,7 +48,7 @@ from aeorsync.storage.signing_key import JOINED, fingerprint
 if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
-_ANY: Final = {"0.0.0.0", "::"}  # noqa: S104
+_WILDCARD_HOSTS: Final = {"0.0.0.0", "::"}  # noqa: S104
 _FIRST_KEYS_S: Final = 10
 
 OVERDUE: Final = "overdue"
@@ -151,7 +151,7 @@ def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
     elif is_loopback(host):
         text = f"processes on other machines cannot reach {host}: specify a URL with --own-url"
         raise StartupError(text, Exit.CONFIG)
-    host = seen_at if host in _ANY else host
+    host = seen_at if host in _WILDCARD_HOSTS else host
     scheme = "https" if settings.has_tls else "http"
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
