@@ -72,7 +72,7 @@ LONG_BODY: Final = 256 * KIB
 SMALL_BUFFER: Final = 64 * KIB
 BUFFER_COST: Final = 2 * BODY_BLOCK_SIZE
 """The memory of a large buffer plus one block that waits for the application."""
-HELD_SECONDS: Final = 0.5
+BODY_FLUSH_SECONDS: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -605,7 +605,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             elif not self._owes:
                 self._grow()
         elif self._timer is None:
-            self._timer = self._connection.loop.call_later(HELD_SECONDS, self._save)
+            self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
 
     def borrow(self, lender: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``lender`` from now on. None disables large buffers."""

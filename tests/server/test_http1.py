@@ -259,7 +259,7 @@ async def test_partial_body_is_delivered_promptly_and_survives_a_disconnect(
     site: Site,
 ) -> None:
     site.app = reader = Reader()
-    with patch.object(http1, "HELD_SECONDS", 0.05):
+    with patch.object(http1, "BODY_FLUSH_SECONDS", 0.05):
         _, writer = await site.connect(HEAD % MOST + b"a")
         await reader.has_read(1)
         writer.write(b"b")
@@ -293,7 +293,7 @@ async def test_large_body_pieces_require_memory_budget(
 
 async def test_slow_or_disconnected_client_releases_its_buffer_memory(site: Site) -> None:
     site.app = reader = Reader(100 * MOST)
-    with patch.object(http1, "HELD_SECONDS", 0.05):
+    with patch.object(http1, "BODY_FLUSH_SECONDS", 0.05):
         _, writer = await site.connect(HEAD % (8 * MOST) + b"a" * (4 * MOST) + b"b")
         await reader.has_read(4 * MOST + 1)
         assert (http1.BUFFER_COST in reader.held, reader.budget.held(b"")) == (True, 0)
