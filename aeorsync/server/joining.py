@@ -69,7 +69,7 @@ _RESTART_S: Final = 20
 _PAUSE_S: Final = 0.1
 
 
-class _MemberShown(msgspec.Struct, frozen=True):
+class _RemoteMember(msgspec.Struct, frozen=True):
     """A member in another node's response."""
 
     node_id: int
@@ -80,7 +80,7 @@ class _MemberShown(msgspec.Struct, frozen=True):
 class _MembersShown(msgspec.Struct, frozen=True):
     """The member list in another node's response."""
 
-    items: list[_MemberShown]
+    items: list[_RemoteMember]
 
 
 @dataclass(slots=True)
