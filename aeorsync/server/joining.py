@@ -77,7 +77,7 @@ class _RemoteMember(msgspec.Struct, frozen=True):
     removed_at: int | None = None
 
 
-class _MembersShown(msgspec.Struct, frozen=True):
+class _RemoteMemberList(msgspec.Struct, frozen=True):
     """The member list in another node's response."""
 
     items: list[_RemoteMember]
@@ -273,7 +273,7 @@ async def _is_alone(remote: PeerClient) -> bool:
     """Return whether a node is standalone; False for an AeorDB node, which cannot join."""
     try:
         response = await remote.connection.call("GET", "/sync/members")
-        shown = msgspec.json.decode(response, type=_MembersShown)
+        shown = msgspec.json.decode(response, type=_RemoteMemberList)
     except (NotFoundError, *UNREADABLE):
         return False
     return all(one.is_self or one.removed_at is not None for one in shown.items)
