@@ -144,7 +144,7 @@ class Joiner:
         try:
             is_alone = await self.member.roster.present() <= {self.member.node_id}
             with as_startup_errors():
-                may_invite = (is_host or not is_alone) and await _is_alone(remote)
+                may_invite = (is_host or not is_alone) and await _is_standalone(remote)
             if may_invite:
                 try:
                     return await self._invite(remote, request, is_host=is_host)
@@ -269,7 +269,7 @@ async def _until_ready(remote: PeerClient) -> None:
                 await asyncio.sleep(_PAUSE_S)
 
 
-async def _is_alone(remote: PeerClient) -> bool:
+async def _is_standalone(remote: PeerClient) -> bool:
     """Return whether a node is standalone; False for an AeorDB node, which cannot join."""
     try:
         response = await remote.connection.call("GET", "/sync/members")
