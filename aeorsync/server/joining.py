@@ -219,7 +219,7 @@ class Joiner:
             await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(order))
         # Use the address that works from here, whatever the node has advertised since.
         await self.member.add_peer(address, terms, node_id)
-        await _until_ready(remote)
+        await _wait_until_ready(remote)
         return JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
 
     @asynccontextmanager
@@ -258,7 +258,7 @@ def _terms(request: JoiningRequest) -> PeerTerms:
     return PeerTerms(**{name: getattr(request, name) for name in PeerTerms.__struct_fields__})
 
 
-async def _until_ready(remote: PeerClient) -> None:
+async def _wait_until_ready(remote: PeerClient) -> None:
     """Wait for a restarting node, with a timeout: it is already a member."""
     with suppress(TimeoutError):
         async with asyncio.timeout(_RESTART_S):
