@@ -215,7 +215,7 @@ async def _start(
     data = await open_data(settings, folder, gate, port)
     stack.push_async_callback(bridge.run, data.repository.close)
     given, settings = settings, await bridge.run(with_changes, settings, data.repository)
-    bus, counters = _listeners(data)
+    bus, counters = _register_commit_listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await bridge.run(_open_book, folder)
     stack.push_async_callback(bridge.run, aeordb_book.close)
@@ -316,7 +316,7 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
     await node.files.dav_reads.flush()
 
 
-def _listeners(data: Data) -> tuple[Bus[Committed], Counters]:
+def _register_commit_listeners(data: Data) -> tuple[Bus[Committed], Counters]:
     """Register and return the commit listeners: the event bus and the counters."""
     bus: Bus[Committed] = Bus()
     data.repository.listen(bus.publish_threadsafe)
