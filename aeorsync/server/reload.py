@@ -80,7 +80,7 @@ class Reloader:
         if now.tls_cert is not None:
             fresh = _load(now.tls_cert, now.tls_key)
             if self._shown is not None:
-                _replace(self._shown, fresh)
+                _switch_certificate(self._shown, fresh)
         is_same = now == was and _read(now.cluster_ca) == self._authorities
         return None if is_same else now
 
@@ -95,7 +95,7 @@ def _load(cert: Path, key: Path | None) -> ssl.SSLContext:
     return fresh
 
 
-def _replace(shown: ssl.SSLContext, fresh: ssl.SSLContext) -> None:
+def _switch_certificate(shown: ssl.SSLContext, fresh: ssl.SSLContext) -> None:
     """Use another certificate for new connections.
 
     Loading it into the active context would install the certificate before its key, and a
