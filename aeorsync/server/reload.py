@@ -78,14 +78,14 @@ class Reloader:
         if now.cluster_ca is not None:
             load_trust(now.cluster_ca)
         if now.tls_cert is not None:
-            fresh = _load(now.tls_cert, now.tls_key)
+            fresh = _load_tls_context(now.tls_cert, now.tls_key)
             if self._shown is not None:
                 _switch_certificate(self._shown, fresh)
         is_same = now == was and _read(now.cluster_ca) == self._authorities
         return None if is_same else now
 
 
-def _load(cert: Path, key: Path | None) -> ssl.SSLContext:
+def _load_tls_context(cert: Path, key: Path | None) -> ssl.SSLContext:
     fresh = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     try:
         fresh.load_cert_chain(cert, key)
