@@ -24,7 +24,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 
 Reread: TypeAlias = Callable[[], Settings]
-_FIXED: Final = ("data", "host", "port")
+_RESTART_ONLY_SETTINGS: Final = ("data", "host", "port")
 
 log = get_logger(__name__)
 
@@ -71,7 +71,7 @@ class Reloader:
             StartupError: The settings or the certificate cannot be used.
         """
         was, now = self._settings, self._reread()
-        fixed = {name: getattr(was, name) for name in _FIXED}
+        fixed = {name: getattr(was, name) for name in _RESTART_ONLY_SETTINGS}
         if any(getattr(now, name) != value for name, value in fixed.items()):
             log.warning("a restart is needed for another data folder, host or port")
             now = replace(now, **fixed)
