@@ -48,17 +48,17 @@ _clock: Final = SystemClock()
 Receive = Callable[[], Awaitable[Any]]
 
 
-class _Spelled(bytes):
+class _CasePreservingName(bytes):
     """A header name that keeps its case when uvicorn lowercases it."""
 
     __slots__ = ()
 
-    def lower(self) -> "_Spelled":
+    def lower(self) -> "_CasePreservingName":
         return self
 
 
 _WEBDAV_HEADERS: Final = {
-    name.lower(): _Spelled(name) for name in (b"DAV", b"ETag", b"Lock-Token")
+    name.lower(): _CasePreservingName(name) for name in (b"DAV", b"ETag", b"Lock-Token")
 }
 
 
