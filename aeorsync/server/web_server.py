@@ -42,7 +42,7 @@ _SPARE_HANDSHAKES = 32
 """Handshakes allowed beyond the connection limit, to replace idle connections or get an error."""
 _CANCEL_SECONDS = 5
 _POLL_SECONDS = 0.05
-_ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
+_ADDRESS_UNAVAILABLE_ERRNOS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 log = get_logger(__name__)
 
@@ -223,7 +223,7 @@ def _listen(host: str, port: int) -> list[socket.socket]:
                 listener = _open(family, (name, port, *scope), is_alone=len(addresses) == 1)
             except OSError as error:
                 # A host name may have addresses that this machine lacks, such as ::1 without IPv6.
-                if error.errno not in _ABSENT:
+                if error.errno not in _ADDRESS_UNAVAILABLE_ERRNOS:
                     raise
                 absent = error
             else:
