@@ -15,7 +15,7 @@ import msgspec
 import zstandard
 
 FILE_NAME: Final = "search.sqlite3"
-HARD: Final = 1
+DUE_SLOW_RETRY: Final = 1
 """The due time of a text that was too slow to extract: immediately, but after all new texts."""
 _VERSION: Final = 4
 """Incremented when the schema or the text extraction changes."""
@@ -74,7 +74,7 @@ class Wanted(msgspec.Struct, frozen=True, array_like=True):
     text: int  # row ID in ``texts``
     key: bytes  # tree key of a path with this content
     hash: bytes  # as in ``texts``
-    due: int  # scheduled time: 0 for a new text, or `HARD`
+    due: int  # scheduled time: 0 for a new text, or `DUE_SLOW_RETRY`
 
 
 class Counts(msgspec.Struct, frozen=True, array_like=True):

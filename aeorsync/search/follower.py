@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
-from aeorsync.search.database import HARD, Counts, State, Wanted
+from aeorsync.search.database import DUE_SLOW_RETRY, Counts, State, Wanted
 from aeorsync.search.worker import WORK_S, LostWorkerError, Worker
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository
@@ -179,7 +179,7 @@ class Follower:
 
     def _send(self, wanted: Wanted, kind: kinds.Kind, content: Content) -> int:
         size = min(content.size, kinds.max_bytes(kind))
-        is_hard = wanted.due == HARD
+        is_hard = wanted.due == DUE_SLOW_RETRY
         work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
         try:
             at = 0
@@ -196,7 +196,7 @@ class Follower:
             if is_hard:
                 self._worker.call("fail", wanted.text, error.message)
             else:
-                self._worker.call("postpone", wanted.text, HARD)
+                self._worker.call("postpone", wanted.text, DUE_SLOW_RETRY)
             return STEP_BYTES
         return STEP_BYTES if is_hard else size
 
