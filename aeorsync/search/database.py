@@ -68,7 +68,7 @@ class State(IntEnum):
     """Extraction needs a library that is not installed."""
 
 
-class Wanted(msgspec.Struct, frozen=True, array_like=True):
+class PendingText(msgspec.Struct, frozen=True, array_like=True):
     """A text that is waiting for extraction."""
 
     text: int  # row ID in ``texts``

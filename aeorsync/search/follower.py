@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
-from aeorsync.search.database import DUE_SLOW_RETRY, Counts, State, Wanted
+from aeorsync.search.database import DUE_SLOW_RETRY, Counts, State, PendingText
 from aeorsync.search.worker import WORK_S, LostWorkerError, Worker
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository
@@ -151,7 +151,7 @@ class Follower:
         Return whether any were due.
         """
         rows = self._worker.call("wanted", self._wall.now_ms(), TEXTS)
-        wanted = msgspec.convert(rows, list[Wanted])
+        wanted = msgspec.convert(rows, list[PendingText])
         read = 0
         self.was_whole = self.was_whole or not wanted
         for one in wanted:
@@ -160,7 +160,7 @@ class Follower:
                 break
         return bool(wanted)
 
-    def _read_text(self, wanted: Wanted, seq: int) -> int:
+    def _read_text(self, wanted: PendingText, seq: int) -> int:
         """Extract one text. Return its cost in bytes, which is inflated if it was slow."""
         with self._repository.view() as view:
             visible = view.sight(paths.from_key(wanted.key))
@@ -177,7 +177,7 @@ class Follower:
             return self._send(wanted, kind, version.content)
         return 0
 
-    def _send(self, wanted: Wanted, kind: kinds.Kind, content: Content) -> int:
+    def _send(self, wanted: PendingText, kind: kinds.Kind, content: Content) -> int:
         size = min(content.size, kinds.max_bytes(kind))
         is_hard = wanted.due == DUE_SLOW_RETRY
         work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
@@ -200,7 +200,7 @@ class Follower:
             return STEP_BYTES
         return STEP_BYTES if is_hard else size
 
-    def _postpone(self, wanted: Wanted) -> None:
+    def _postpone(self, wanted: PendingText) -> None:
         self._worker.call("postpone", wanted.text, self._wall.now_ms() + LATER_MS)
 
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import zstandard
 
-from aeorsync.search.database import Counts, State, Wanted, open_writer, text_of
+from aeorsync.search.database import Counts, State, PendingText, open_writer, text_of
 from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, Kind, missing
 from aeorsync.search.words import fold, name_tokens, spaced
@@ -83,14 +83,14 @@ class Index:
                 self._put(key, content)
             self._db.execute("REPLACE INTO notes VALUES (?, ?)", (_POSITION, position))
 
-    def wanted(self, now_ms: int, limit: int) -> list[Wanted]:
+    def wanted(self, now_ms: int, limit: int) -> list[PendingText]:
         """Return texts that are due for extraction: the newest, or else postponed texts."""
         new = self._db.execute(_NEWEST, (State.WAITING, limit)).fetchall()
         rows = new or self._db.execute(_PUT_OFF, (State.WAITING, now_ms, limit)).fetchall()
         with self._transaction():
             for text, *_ in rows:
                 self._delete_if_unreferenced(text)
-        return [Wanted(*row) for row in rows if row[1] is not None]
+        return [PendingText(*row) for row in rows if row[1] is not None]
 
     def take(self, at: int, piece: bytes) -> None:
         """Buffer the bytes of a file at an offset, for `read`."""
