@@ -49,7 +49,7 @@ _SUPERSETS: Final = {
     "euc_kr": "cp949",
 }
 """The superset code pages that programs and browsers actually use for these names."""
-_NOISE: Final = 0.02
+_MAX_CONTROL_FRACTION: Final = 0.02
 """The maximum fraction of control characters in a text."""
 _REPLACEMENT_CHAR: Final = "\ufffd"
 _DOUBT: Final = 2
@@ -100,7 +100,7 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
     if order is not None:
         return _read(data, order)
     sample = _HOLE.sub(b"", sample)
-    if len(sample) - len(sample.translate(None, _CONTROLS)) > _NOISE * len(sample):
+    if len(sample) - len(sample.translate(None, _CONTROLS)) > _MAX_CONTROL_FRACTION * len(sample):
         return None
     text = _read(data, "utf-8")
     wrong = text.count(_REPLACEMENT_CHAR)
