@@ -52,7 +52,7 @@ _SUPERSETS: Final = {
 _MAX_CONTROL_FRACTION: Final = 0.02
 """The maximum fraction of control characters in a text."""
 _REPLACEMENT_CHAR: Final = "\ufffd"
-_DOUBT: Final = 2
+_UTF8_EVIDENCE_RATIO: Final = 2
 """Data counts as UTF-8 if it has more than this many continuation bytes per invalid character."""
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1a\x1b"))
 _HOLE: Final = re.compile(rb"\0{64,}")
@@ -104,7 +104,7 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
         return None
     text = _read(data, "utf-8")
     wrong = text.count(_REPLACEMENT_CHAR)
-    if not wrong or len(data) - len(text) > _DOUBT * wrong:
+    if not wrong or len(data) - len(text) > _UTF8_EVIDENCE_RATIO * wrong:
         return text
     return _read(data, known or _guess(data))
 
