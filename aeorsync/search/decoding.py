@@ -55,7 +55,7 @@ _REPLACEMENT_CHAR: Final = "\ufffd"
 _UTF8_EVIDENCE_RATIO: Final = 2
 """Data counts as UTF-8 if it has more than this many continuation bytes per invalid character."""
 _CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1a\x1b"))
-_HOLE: Final = re.compile(rb"\0{64,}")
+_NUL_RUN: Final = re.compile(rb"\0{64,}")
 """A run of NULs, as a power failure leaves in a log file."""
 _BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 
@@ -99,7 +99,7 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
     order = _utf_16(sample) if b"\0" in sample else None
     if order is not None:
         return _read(data, order)
-    sample = _HOLE.sub(b"", sample)
+    sample = _NUL_RUN.sub(b"", sample)
     if len(sample) - len(sample.translate(None, _CONTROLS)) > _MAX_CONTROL_FRACTION * len(sample):
         return None
     text = _read(data, "utf-8")
