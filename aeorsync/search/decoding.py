@@ -34,7 +34,7 @@ _SAMPLE: Final = 64 << 10
 """The number of bytes used to detect a code page."""
 _DEFAULT_CODE_PAGE: Final = "cp1252"
 """The code page of most old files, used when detection is unavailable."""
-_PAGES: Final = [
+_CANDIDATE_CODE_PAGES: Final = [
     *("cp1252", "cp1250", "cp1251", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "cp1258"),
     *("cp437", "cp850", "cp866", "cp874", "koi8_r"),
     *("cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
@@ -140,7 +140,7 @@ def _guess(data: bytes) -> str:
     sample = data[max(0, first.start() - _HEAD) :][:_SAMPLE]
     if len(sample) == _SAMPLE:  # half a character would rule out its code page
         sample = sample[: max(map(sample.rfind, b" \n"))]
-    found = [match.encoding for match in from_bytes(sample, cp_isolation=_PAGES)]
+    found = [match.encoding for match in from_bytes(sample, cp_isolation=_CANDIDATE_CODE_PAGES)]
     # Western text decodes almost identically in the Central European code page.
     is_western = not found or (found[0] == "cp1250" and _DEFAULT_CODE_PAGE in found)
     return _DEFAULT_CODE_PAGE if is_western else found[0]
