@@ -92,7 +92,7 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return _read(data[len(mark) :], encoding)
-    known = _known(stated)
+    known = _declared_codec(stated)
     if known is not None and known.startswith("iso2022_"):
         return _read(data, known)
     sample = data[:_SAMPLE]
@@ -122,7 +122,7 @@ def _utf_16(sample: bytes) -> str | None:
     return "utf-16-be" if high > half // 2 and low <= half // 100 else None
 
 
-def _known(stated: str | None) -> str | None:
+def _declared_codec(stated: str | None) -> str | None:
     """Return the codec for a declared encoding, or None if it is not a text encoding."""
     try:
         name = None if stated is None else codecs.lookup(stated).name
