@@ -106,7 +106,7 @@ def decode(data: bytes, stated: str | None = None) -> str | None:
     wrong = text.count(_REPLACEMENT_CHAR)
     if not wrong or len(data) - len(text) > _UTF8_EVIDENCE_RATIO * wrong:
         return text
-    return _read(data, known or _guess(data))
+    return _read(data, known or _detect_code_page(data))
 
 
 def _read(data: bytes, encoding: str) -> str:
@@ -131,7 +131,7 @@ def _declared_codec(stated: str | None) -> str | None:
     return _SUPERSETS.get(name, name) if name is not None and _DECLARABLE_CODECS.match(name) else None
 
 
-def _guess(data: bytes) -> str:
+def _detect_code_page(data: bytes) -> str:
     first = _BEYOND_ASCII.search(data)
     if first is None or not HAS_GUESSES:
         return _DEFAULT_CODE_PAGE
