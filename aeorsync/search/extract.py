@@ -14,7 +14,7 @@ MAX_TEXT: Final = 1_000_000
 """The maximum number of characters extracted. Only the start of a longer file is searchable."""
 _HEAD: Final = 4096
 """The number of leading bytes used to detect the format."""
-_BROKEN: Final = "\x02"
+_PDF_HYPHENATION_MARK: Final = "\x02"
 """Marks a word in a PDF that continues on the next line."""
 _COLOURS: Final = re.compile("\x1b\\[[0-9;]*[mK]")
 """Terminal escape codes, which directly precede words in log files."""
@@ -89,7 +89,7 @@ def _pages(data: bytes) -> Iterator[str]:
     with PdfDocument(data) as document:
         for page in document:
             text = page.get_textpage()
-            yield text.get_text_bounded().replace(_BROKEN, "") + "\n"
+            yield text.get_text_bounded().replace(_PDF_HYPHENATION_MARK, "") + "\n"
             text.close()
             page.close()
 
