@@ -16,7 +16,7 @@ _HEAD: Final = 4096
 """The number of leading bytes used to detect the format."""
 _PDF_HYPHENATION_MARK: Final = "\x02"
 """Marks a word in a PDF that continues on the next line."""
-_COLOURS: Final = re.compile("\x1b\\[[0-9;]*[mK]")
+_TERMINAL_ESCAPES: Final = re.compile("\x1b\\[[0-9;]*[mK]")
 """Terminal escape codes, which directly precede words in log files."""
 
 
@@ -31,7 +31,7 @@ def read_text(kind: Kind, data: bytes) -> str:
 
 
 def _text(data: bytes) -> Iterator[str]:
-    yield _COLOURS.sub("", decode(data) or "")
+    yield _TERMINAL_ESCAPES.sub("", decode(data) or "")
 
 
 def _page(data: bytes) -> Iterator[str]:
