@@ -27,7 +27,7 @@ def read_text(kind: Kind, data: bytes) -> str:
     types.
     """
     # Normalization can expand one character to eighteen.
-    return plain(_beginning(_READERS[kind](data)))[:MAX_TEXT]
+    return plain(_join_truncated(_READERS[kind](data)))[:MAX_TEXT]
 
 
 def _text(data: bytes) -> Iterator[str]:
@@ -55,7 +55,7 @@ def _document(data: bytes) -> Iterator[str]:
     return (_page if head.startswith("<") else _text)(data[:MAX_PLAIN])
 
 
-def _beginning(parts: Iterable[str]) -> str:
+def _join_truncated(parts: Iterable[str]) -> str:
     found, size = [], 0
     for part in parts:
         found.append(part)
