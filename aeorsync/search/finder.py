@@ -74,15 +74,15 @@ _MAX_HINT_ALTERNATIVES: Final = 100
 """The maximum number of alternatives in a hint. More would cost more than they save."""
 
 FoundIn = Literal["name", "content"]
-Looks = Literal["both", "name", "content"]
-LOOKS: Final[tuple[Looks, ...]] = get_args(Looks)
+SearchFields = Literal["both", "name", "content"]
+LOOKS: Final[tuple[SearchFields, ...]] = get_args(SearchFields)
 
 
 class SearchQuery(msgspec.Struct, frozen=True):
     """A search query, with its scope and the caller's permissions."""
 
     words: tuple[Word, ...]  # all must occur in the name, or all in the text
-    looks: Looks  # whether to search names, contents or both
+    looks: SearchFields  # whether to search names, contents or both
     folder: bytes  # key of the folder to search, or empty for the whole tree
     access: Access  # the caller's permissions, for `hints`
     # Whether the caller may find a path by its `name` or by its `content`.

@@ -17,7 +17,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import from_key, parse
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, Looks, SearchCursor, SearchQuery
+from aeorsync.search.finder import Finder, FoundIn, SearchFields, SearchCursor, SearchQuery
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_query
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -30,8 +30,8 @@ from tests.benchmarks.our_tools import Line
 NAMES = 1_000_000
 TEXTS = 100_000
 GROUP = 1000
-TARGETS_MS: dict[Looks, float] = {"name": 50, "content": 100}
-QUESTIONS: dict[Looks, Sequence[str]] = {
+TARGETS_MS: dict[SearchFields, float] = {"name": 50, "content": 100}
+QUESTIONS: dict[SearchFields, Sequence[str]] = {
     "name": ("word0", "word3 word5", "ord7", "word4321", '"word1 word2"'),
     "content": ("word0", "word3 word5 word7", "word4321", '"word1 word2"', "word43*"),
 }
@@ -74,7 +74,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
         raise WrongError(f"the index has {held} of {names} names")
 
 
-def asked_ms(path: Path, looks: Looks, words: str, glob: str | None = None) -> float:
+def asked_ms(path: Path, looks: SearchFields, words: str, glob: str | None = None) -> float:
     """Processor time of the first page, with its snippets, for a key that may read ``glob``."""
     access = EVERYTHING if glob is None else Access.of([[(glob, "-r--l---")]])
 

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import from_key
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, Looks, SearchCursor, SearchMatch, SearchQuery
+from aeorsync.search.finder import Finder, FoundIn, SearchFields, SearchCursor, SearchMatch, SearchQuery
 from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_query
@@ -85,7 +85,7 @@ class Kept:
         self,
         words: str,
         *,
-        looks: Looks = "both",
+        looks: SearchFields = "both",
         folder: bytes = b"",
         rules: Sequence[tuple[str, str]] = (),
         allows: Callable[[bytes, FoundIn], bool] = lambda _key, _found_in: True,

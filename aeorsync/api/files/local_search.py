@@ -25,7 +25,7 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.bridge import raise_if_cancelled
-from aeorsync.search.finder import Finder, FoundIn, Looks, SearchCursor, SearchMatch, SearchQuery
+from aeorsync.search.finder import Finder, FoundIn, SearchFields, SearchCursor, SearchMatch, SearchQuery
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_query
@@ -76,7 +76,7 @@ class SearchRequest:
 
     words: str  # the search terms, as entered
     folder: TreePath
-    looks: Looks  # whether to search names, contents or both
+    looks: SearchFields  # whether to search names, contents or both
     limit: int  # maximum number of results
     access: Access
 

@@ -44,7 +44,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
-from aeorsync.search.finder import LOOKS, Looks
+from aeorsync.search.finder import LOOKS, SearchFields
 from aeorsync.search.search import Search
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
@@ -74,7 +74,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     q: str
     folder: str = "/"
-    kind: Looks = "both"
+    kind: SearchFields = "both"
     limit: int = DEFAULT_LIMIT
     rules: list[list[dict[str, str]]] = []
 
@@ -123,7 +123,7 @@ async def search(call: Call) -> Json[SearchReply]:
     search_request = SearchRequest(
         words=query.text("q") or "",
         folder=folder,
-        looks=cast("Looks", query.choice("kind", LOOKS, "both")),
+        looks=cast("SearchFields", query.choice("kind", LOOKS, "both")),
         limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
         access=call.caller.access,
     )
