@@ -75,7 +75,7 @@ _MAX_HINT_ALTERNATIVES: Final = 100
 
 FoundIn = Literal["name", "content"]
 SearchFields = Literal["both", "name", "content"]
-LOOKS: Final[tuple[SearchFields, ...]] = get_args(SearchFields)
+SEARCH_FIELDS: Final[tuple[SearchFields, ...]] = get_args(SearchFields)
 
 
 class SearchQuery(msgspec.Struct, frozen=True):

@@ -44,7 +44,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import bridge
-from aeorsync.search.finder import LOOKS, SearchFields
+from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
 from aeorsync.search.search import Search
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
@@ -87,7 +87,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     parameters=(
         Parameter("q", {"type": "string", "maxLength": MAX_QUERY_CHARS}, "The search terms."),
         Parameter("in", {"type": "string"}, "Search only in this folder."),
-        Parameter("kind", {"enum": list(LOOKS)}, "Whether to search names, contents or both."),
+        Parameter("kind", {"enum": list(SEARCH_FIELDS)}, "Whether to search names, contents or both."),
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": MAX_FOUND, "default": DEFAULT_LIMIT},
@@ -123,7 +123,7 @@ async def search(call: Call) -> Json[SearchReply]:
     search_request = SearchRequest(
         words=query.text("q") or "",
         folder=folder,
-        looks=cast("SearchFields", query.choice("kind", LOOKS, "both")),
+        looks=cast("SearchFields", query.choice("kind", SEARCH_FIELDS, "both")),
         limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
         access=call.caller.access,
     )
