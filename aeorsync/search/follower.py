@@ -39,8 +39,8 @@ LATER_MS: Final = 3_600_000
 """The retry delay for a file whose content is not available on this node."""
 FIRST_ATTEMPT_S: Final = 1.0
 """CPU seconds allowed for the first extraction of a text. A text that needs more is retried once
-no new texts remain, with `HARD_S` seconds plus the same again per MiB."""
-HARD_S: Final = 5.0
+no new texts remain, with `SLOW_ATTEMPT_S` seconds plus the same again per MiB."""
+SLOW_ATTEMPT_S: Final = 5.0
 HIDDEN: Final = b".aeordb-"
 """Top-level names with this prefix are neither listed nor searchable."""
 
@@ -180,7 +180,7 @@ class Follower:
     def _send(self, wanted: PendingText, kind: kinds.Kind, content: Content) -> int:
         size = min(content.size, kinds.max_bytes(kind))
         is_hard = wanted.due == DUE_SLOW_RETRY
-        work_s = min(WORK_S, HARD_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
+        work_s = min(WORK_S, SLOW_ATTEMPT_S * (1 + size / MIB)) if is_hard else FIRST_ATTEMPT_S
         try:
             at = 0
             for piece in self._reader.read(content, 0, size):
