@@ -26,7 +26,7 @@ _NEWEST: Final = """
 SELECT id, (SELECT key FROM entries WHERE text = texts.id), hash, due FROM texts
 WHERE state = ? AND due = 0 ORDER BY id DESC LIMIT ?
 """
-_PUT_OFF: Final = _NEWEST.replace("due = 0 ORDER BY id DESC", "due <= ? ORDER BY due")
+_POSTPONED: Final = _NEWEST.replace("due = 0 ORDER BY id DESC", "due <= ? ORDER BY due")
 _UNUSED: Final = """
 SELECT head, rest FROM texts
 WHERE id = ? AND NOT EXISTS (SELECT 1 FROM entries WHERE text = texts.id)
@@ -86,7 +86,7 @@ class Index:
     def wanted(self, now_ms: int, limit: int) -> list[PendingText]:
         """Return texts that are due for extraction: the newest, or else postponed texts."""
         new = self._db.execute(_NEWEST, (State.WAITING, limit)).fetchall()
-        rows = new or self._db.execute(_PUT_OFF, (State.WAITING, now_ms, limit)).fetchall()
+        rows = new or self._db.execute(_POSTPONED, (State.WAITING, now_ms, limit)).fetchall()
         with self._transaction():
             for text, *_ in rows:
                 self._delete_if_unreferenced(text)
