@@ -19,7 +19,7 @@ from aeorsync.search.words import fold, name_tokens, spaced
 
 HEAD: Final = 2000
 """Characters at the beginning of a text that are read to rank it."""
-_TIDY: Final = 200
+_CLEANUP_BATCH: Final = 200
 """The number of texts examined in one call of `Index.tidy`."""
 _POSITION: Final = "position"
 _NEWEST: Final = """
@@ -132,12 +132,12 @@ class Index:
 
     def tidy(self) -> bool:
         """Delete a batch of unreferenced texts. Return whether more may remain."""
-        rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_TIDY,)).fetchall()
+        rows = self._db.execute("SELECT text FROM loose LIMIT ?", (_CLEANUP_BATCH,)).fetchall()
         with self._transaction():
             for [text] in rows:
                 self._delete_if_unreferenced(text)
                 self._db.execute("DELETE FROM loose WHERE text = ?", (text,))
-        return len(rows) == _TIDY
+        return len(rows) == _CLEANUP_BATCH
 
     def close(self) -> None:
         """Close the file."""
