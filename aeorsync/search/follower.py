@@ -171,7 +171,7 @@ class Follower:
                 self._postpone(wanted)
         elif kind in kinds.missing():
             self._worker.call("fail", wanted.text, kind, State.LIBRARY)
-        elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.BY_PARTS:
+        elif version.content.size > kinds.max_bytes(kind) and kind not in kinds.TRUNCATABLE_KINDS:
             self._worker.call("fail", wanted.text, f"over {kinds.MAX_WHOLE // MIB} MiB")
         else:
             return self._send(wanted, kind, version.content)

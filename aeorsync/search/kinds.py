@@ -26,7 +26,7 @@ MAX_PLAIN: Final = 4 * MIB
 """The number of bytes read from a file whose format allows reading only the start."""
 MAX_WHOLE: Final = 64 * MIB
 """The maximum size of a file that must be read in full."""
-BY_PARTS: Final = {"text", "page", "mail"}
+TRUNCATABLE_KINDS: Final = {"text", "page", "mail"}
 """Kinds whose text can be extracted from just the start of the file."""
 HAS_GUESSES: Final = find_spec("charset_normalizer") is not None
 """Whether code page detection is available."""
@@ -76,7 +76,7 @@ def kind_of(name: str, media_type: str) -> Kind | None:
 
 def max_bytes(kind: Kind) -> int:
     """Return the maximum number of bytes read from a file of this kind."""
-    return MAX_PLAIN if kind in BY_PARTS else MAX_WHOLE
+    return MAX_PLAIN if kind in TRUNCATABLE_KINDS else MAX_WHOLE
 
 
 def missing() -> list[Kind]:
