@@ -78,7 +78,7 @@ _TOKEN: Final = re.compile(
     rb"|(?P<hex>(?:\\'[0-9a-fA-F]{2}){1,4096})|\\(?P<sign>.)|(?P<brace>[{}])|(?P<text>[^\\{}]+)",
     re.DOTALL,
 )
-_UNSEEN: Final = frozenset(
+_HIDDEN_GROUPS: Final = frozenset(
     b"fonttbl colortbl stylesheet info pict objdata fldinst listtext pntext nonshppict shprslt sn"
     b" xe tc filetbl revtbl listtable".split()
 )
@@ -352,7 +352,7 @@ class _RtfReader:
         group = self._group
         if word in _SEEN or word == b"rtf":
             group.is_seen = True
-        elif word in _UNSEEN or word == b"*":
+        elif word in _HIDDEN_GROUPS or word == b"*":
             group.is_seen = False
         if word in _SIGNS:
             self._emit(_SIGNS[word])
