@@ -82,15 +82,15 @@ _HIDDEN_GROUPS: Final = frozenset(
     b"fonttbl colortbl stylesheet info pict objdata fldinst listtext pntext nonshppict shprslt sn"
     b" xe tc filetbl revtbl listtable".split()
 )
-"""Groups without visible text. Groups that start with a star are hidden too, except `_SEEN`."""
-_SEEN: Final = frozenset((b"footnote", b"annotation", b"shptxt"))
+"""Groups without visible text. Groups that start with a star are hidden too, except `_VISIBLE_GROUPS`."""
+_VISIBLE_GROUPS: Final = frozenset((b"footnote", b"annotation", b"shptxt"))
 _SIGNS: Final = {
     **dict.fromkeys((b"par", b"line", b"row", b"page", b"sect", b"\n", b"\r"), "\n"),
     **dict.fromkeys((b"tab", b"cell", b"nestcell", b"~", b"emspace", b"enspace", b"bullet"), " "),
     **dict.fromkeys((b"emdash", b"endash", b"_"), "-"),
     **dict.fromkeys((b"lquote", b"rquote"), "'"),
     **dict.fromkeys((b"ldblquote", b"rdblquote"), '"'),
-    **dict.fromkeys(_SEEN, " "),
+    **dict.fromkeys(_VISIBLE_GROUPS, " "),
 }
 _PAGES: Final = {
     77: 10000,
@@ -350,7 +350,7 @@ class _RtfReader:
 
     def _control(self, word: bytes, number: int) -> None:
         group = self._group
-        if word in _SEEN or word == b"rtf":
+        if word in _VISIBLE_GROUPS or word == b"rtf":
             group.is_seen = True
         elif word in _HIDDEN_GROUPS or word == b"*":
             group.is_seen = False
