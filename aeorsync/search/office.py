@@ -29,7 +29,7 @@ _PARAGRAPHS: Final = {"p", "h"}
 _GAPS: Final = {**dict.fromkeys(("s", "tab", "line-break", "br", "cr"), " "), "noBreakHyphen": "-"}
 _OPEN: Final = "{urn:oasis:names:tc:opendocument:xmlns:"
 _OPEN_TEXT: Final = f"{_OPEN}text:1.0}}"
-_ASIDE: Final = {
+_SKIPPED_ELEMENTS: Final = {
     f"{_OPEN_TEXT}note-citation",
     "{http://purl.org/dc/elements/1.1/}creator",
     "{http://purl.org/dc/elements/1.1/}date",
@@ -140,7 +140,7 @@ def _paragraphs(file: IO[bytes]) -> Iterator[str]:
             element.clear()  # also, a paragraph in a text box is not read again with the outer one
         elif name in _GAPS:
             element.text = _GAPS[name]
-        elif element.tag in _ASIDE:
+        elif element.tag in _SKIPPED_ELEMENTS:
             element.text = None
         elif element.tag in _PICTURED:
             element.text = f" {element.text or ''} "
