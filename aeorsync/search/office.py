@@ -36,7 +36,7 @@ _SKIPPED_ELEMENTS: Final = {
     f"{_OPEN}meta:1.0}}creator-initials",
 }
 """OpenDocument elements that interrupt a line: note numbers, comment authors and dates."""
-_PICTURED: Final = {f"{_OPEN}svg-compatible:1.0}}{name}" for name in ("title", "desc")}
+_IMAGE_TEXT_ELEMENTS: Final = {f"{_OPEN}svg-compatible:1.0}}{name}" for name in ("title", "desc")}
 """Image titles and descriptions, which also interrupt a line but are indexed."""
 
 
@@ -142,7 +142,7 @@ def _paragraphs(file: IO[bytes]) -> Iterator[str]:
             element.text = _GAPS[name]
         elif element.tag in _SKIPPED_ELEMENTS:
             element.text = None
-        elif element.tag in _PICTURED:
+        elif element.tag in _IMAGE_TEXT_ELEMENTS:
             element.text = f" {element.text or ''} "
 
 
