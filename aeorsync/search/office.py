@@ -163,7 +163,7 @@ def old_office_text(data: bytes) -> Iterator[str]:
     Raises `ValueError` if it is encrypted, too old, or neither a document nor a presentation, and
     `struct.error` if it is damaged.
     """
-    file = _Compound(data)
+    file = _CompoundFile(data)
     if document := file.stream("WordDocument"):
         yield _CODE.sub("", "".join(_pieces(file, document))).translate(_CONTROLS)
     elif slides := file.stream("PowerPoint Document"):
@@ -176,7 +176,7 @@ def old_office_text(data: bytes) -> Iterator[str]:
         raise ValueError(text)
 
 
-class _Compound:
+class _CompoundFile:
     """The streams at the top of a compound file."""
 
     def __init__(self, data: bytes) -> None:
@@ -229,7 +229,7 @@ def _chain(data: bytes, size: int, table: Sequence[int], number: int) -> bytes:
     return b"".join(sectors)
 
 
-def _pieces(file: _Compound, document: bytes) -> Iterator[str]:
+def _pieces(file: _CompoundFile, document: bytes) -> Iterator[str]:
     """Yield the pieces of a document in their order: the body, notes, headers and text boxes."""
     version, flags = struct.unpack_from("<2xH6xH", document)
     if version < _WORD_97 or flags & _ENCRYPTED:
