@@ -80,11 +80,11 @@ def text_snippet(text: str, patterns: Sequence[re.Pattern[str]]) -> Snippet:
     """Return the part of a text around the first match."""
     for start in range(0, max(1, len(text)), _SLICE):
         if places := _match_spans(fold(text[start : start + _SLICE + _OVERLAP]), patterns):
-            return _cut(text, start + places[0][0], patterns)
-    return _cut(text, 0, patterns)
+            return _snippet_at(text, start + places[0][0], patterns)
+    return _snippet_at(text, 0, patterns)
 
 
-def _cut(text: str, first: int, patterns: Sequence[re.Pattern[str]]) -> Snippet:
+def _snippet_at(text: str, first: int, patterns: Sequence[re.Pattern[str]]) -> Snippet:
     before = _on_one_line(f"{text[max(0, first - _RAW) : first]}|")[:-1]
     if len(before) > _BEFORE:
         before = before[-_BEFORE:]
