@@ -33,7 +33,7 @@ FIRST_S: Final = 2.0
 """The wait for the first search, which creates the index. It suffices to index a small tree."""
 BUSY: Final = 50.0
 """The pause after a step under heavy write load, as a multiple of the step's duration."""
-_CALM: Final = 20
+_LIGHT_LOAD_CHANGES_PER_S: Final = 20
 """The highest rate of changes per second that counts as light load."""
 _LONGEST_PAUSE_S: Final = 5.0
 _COUNT_S: Final = 1.0
@@ -213,7 +213,7 @@ class Search:
             self._stepped.notify_all()
         if has_more:
             changes = self._repository.head.seq - before
-            is_busy = self._repository.waiting or changes > _CALM * took
+            is_busy = self._repository.waiting or changes > _LIGHT_LOAD_CHANGES_PER_S * took
             await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY) if is_busy else 0)
         return has_more
 
