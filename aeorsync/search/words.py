@@ -33,7 +33,7 @@ _UNSPACED: Final = (
     "\U0001f000-\U0001faff\U00020000-\U0003ffff"
 )
 """Characters that are tokens by themselves: scripts without spaces, and emoji."""
-_ALONE: Final = re.compile(f"[{_UNSPACED}]")
+_SINGLE_CHAR_TOKEN: Final = re.compile(f"[{_UNSPACED}]")
 _SIGNS: Final = re.compile(rb"[^0-9a-z\0\x80-\xff]+")
 _OPEN: Final = re.compile(rb"[\0\x80-\xff]+")
 _INVISIBLE: Final = dict.fromkeys((0xAD, 0x200B, 0x200C, 0x200D, 0x2060, 0xFE0F, 0xFEFF, 0xFFFE))
@@ -72,7 +72,7 @@ def _folded(char: str) -> str:
     base = _ACCENTS.sub("", unicodedata.normalize("NFD", char))
     letter = base if len(base) == 1 else char
     kind = unicodedata.category(letter)[0]
-    if kind in _GAPS and not (kind == "S" and _ALONE.match(letter)):  # emoji are words
+    if kind in _GAPS and not (kind == "S" and _SINGLE_CHAR_TOKEN.match(letter)):  # emoji are words
         return " "
     small = next((one for one in (letter.casefold(), letter.lower()) if len(one) == 1), letter)
     return _STROKES.get(small, small)
@@ -119,7 +119,7 @@ def fold(text: str) -> str:
 
 def spaced(folded: str) -> str:
     """Return a folded text in its indexed form, with spaces around all words."""
-    return folded if folded.isascii() else _ALONE.sub(r" \g<0> ", _paired(folded))
+    return folded if folded.isascii() else _SINGLE_CHAR_TOKEN.sub(r" \g<0> ", _paired(folded))
 
 
 def _paired(folded: str) -> str:
@@ -143,7 +143,7 @@ def name_tokens(key: bytes) -> str:
     folded = fold_name(name.decode())
     text = f"_{folded.replace(' ', '_')}_"
     parts = {text[at : at + size] for size in (2, 3) for at in range(len(text) - size + 1)}
-    tokens = parts | set(_ALONE.findall(folded))
+    tokens = parts | set(_SINGLE_CHAR_TOKEN.findall(folded))
     return " ".join((*sorted(tokens), *_folders(above), at_token(key)))
 
 
@@ -211,17 +211,17 @@ class Word(msgspec.Struct, frozen=True):
     def in_texts(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded texts."""
         words = spaced(self.text).split()
-        ends = self.form != "start" and not _ALONE.match(words[-1])
-        return _pattern(words, " *", begins=not _ALONE.match(words[0]), ends=ends)
+        ends = self.form != "start" and not _SINGLE_CHAR_TOKEN.match(words[-1])
+        return _pattern(words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends)
 
     @property
     def _begins_name(self) -> bool:
         """Whether the term must start a word. A single letter would match most names."""
-        return (self.form == "phrase" or len(self.text) == 1) and not _ALONE.match(self.text)
+        return (self.form == "phrase" or len(self.text) == 1) and not _SINGLE_CHAR_TOKEN.match(self.text)
 
     @property
     def _ends_name(self) -> bool:
-        return self.form == "phrase" and not _ALONE.match(self.text[-1])
+        return self.form == "phrase" and not _SINGLE_CHAR_TOKEN.match(self.text[-1])
 
 
 def _pattern(words: Sequence[str], close: str, *, begins: bool, ends: bool) -> re.Pattern[str]:
@@ -238,7 +238,7 @@ def _pattern(words: Sequence[str], close: str, *, begins: bool, ends: bool) -> r
         first = re.split(r"[(\[]", text, maxsplit=1)[0]
         text = f"{first}(?<![^ {_UNSPACED}]{first}){text[len(first) :]}"
     for (before, word), next_text in zip(pairwise(words), spelt[1:], strict=True):
-        is_close = _ALONE.match(before) or _ALONE.match(word)
+        is_close = _SINGLE_CHAR_TOKEN.match(before) or _SINGLE_CHAR_TOKEN.match(word)
         text += (close if is_close else " +") + next_text
     return re.compile(f"{text}(?![^ {_UNSPACED}])" if ends else text)
 
