@@ -119,10 +119,10 @@ def fold(text: str) -> str:
 
 def spaced(folded: str) -> str:
     """Return a folded text in its indexed form, with spaces around all words."""
-    return folded if folded.isascii() else _SINGLE_CHAR_TOKEN.sub(r" \g<0> ", _paired(folded))
+    return folded if folded.isascii() else _SINGLE_CHAR_TOKEN.sub(r" \g<0> ", _expand_letter_pairs(folded))
 
 
-def _paired(folded: str) -> str:
+def _expand_letter_pairs(folded: str) -> str:
     """Expand the letters in `_PAIRS` to their two-letter spellings."""
     for letter, pair in _PAIRS.items():
         folded = folded.replace(letter, pair)
@@ -131,7 +131,7 @@ def _paired(folded: str) -> str:
 
 def fold_name(name: str) -> str:
     """Return the words of a name with one space between them."""
-    return _paired(" ".join(fold(plain(name)).split()))
+    return _expand_letter_pairs(" ".join(fold(plain(name)).split()))
 
 
 def name_tokens(key: bytes) -> str:
