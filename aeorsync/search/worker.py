@@ -20,7 +20,7 @@ WORK_S: Final = 30.0
 """The CPU time limit of one call, in seconds. On a busy machine this may take minutes."""
 LENGTH: Final = 4
 _PIECE: Final = 1 << 20
-_MOMENT_S: Final = 0.02
+_LOCK_POLL_S: Final = 0.02
 _ENDS_S: Final = 5.0
 _MAX_STDERR_CHARS: Final = 300
 _clock: Final = SystemClock()
@@ -101,7 +101,7 @@ class Worker:
     def close(self) -> None:
         """Stop the process permanently. A call in progress fails."""
         self.is_closed = True
-        while not self._lock.acquire(timeout=_MOMENT_S):
+        while not self._lock.acquire(timeout=_LOCK_POLL_S):
             if (process := self._process) is not None:
                 process.kill()
         try:
