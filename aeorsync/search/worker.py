@@ -21,7 +21,7 @@ WORK_S: Final = 30.0
 LENGTH: Final = 4
 _PIECE: Final = 1 << 20
 _LOCK_POLL_S: Final = 0.02
-_ENDS_S: Final = 5.0
+_EXIT_TIMEOUT_S: Final = 5.0
 _MAX_STDERR_CHARS: Final = 300
 _clock: Final = SystemClock()
 
@@ -69,7 +69,7 @@ class Worker:
             except OSError as error:
                 if isinstance(error, ConnectionError):  # exiting: let it write its error
                     with suppress(subprocess.TimeoutExpired):
-                        process.wait(_ENDS_S)
+                        process.wait(_EXIT_TIMEOUT_S)
                 had_begun, stderr_output = self._has_begun, self.stop()
                 if stderr_output and not had_begun:
                     raise LostWorkerError(f"its process does not start: {stderr_output}") from error
