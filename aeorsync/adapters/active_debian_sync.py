@@ -369,7 +369,7 @@ async def add_node(call: Call) -> Json[Outcome]:
     if not (request.name and request.address):
         raise BadRequestError("Name and address are required")
     member, address = call.node.member, expand_address(request.address)
-    known = await _find(call.node, request.name)
+    known = await _find_peer_id(call.node, request.name)
     if known is None:
         await member.add_peer(address, PeerTerms(label=request.name, enabled=request.enabled))
     else:
@@ -384,7 +384,7 @@ async def remove_node(call: Call) -> Json[Outcome]:
     request = await call.body(NodeNameRequest)
     if not request.name:
         raise BadRequestError("Name is required")
-    known = await _find(call.node, request.name)
+    known = await _find_peer_id(call.node, request.name)
     if known is not None:
         await call.node.member.remove_peer(known)
     return json_response(Outcome("success", "Peer removed successfully"))
@@ -477,7 +477,7 @@ def _event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
 # Names
 
 
-async def _find(node: Node, name: str) -> int | None:
+async def _find_peer_id(node: Node, name: str) -> int | None:
     """Return the node id of the peer with a name; None if none has it."""
     return next((one.node_id for one in await peer_states(node) if one.called == name), None)
 
@@ -486,7 +486,7 @@ async def _requested_peer_id(node: Node, name: str) -> int | None:
     """Return the node id of the named peer, or None for all peers if the name is empty."""
     if not name:
         return None
-    if (known := await _find(node, name)) is None:
+    if (known := await _find_peer_id(node, name)) is None:
         raise NotFoundError(f"there is no peer {name:.80}")
     return known
 
