@@ -154,7 +154,7 @@ class AeordbPeerBook:
         for key in keys:
             row = self._one(sql, link, key)
             if row is not None:
-                found[key] = _had(row)
+                found[key] = _to_known_state(row)
         return found
 
     def any_had(self, link: int) -> bytes | None:
@@ -320,7 +320,7 @@ class AeordbPeerBook:
                 raise
 
 
-def _had(row: tuple[Any, ...]) -> KnownState:
+def _to_known_state(row: tuple[Any, ...]) -> KnownState:
     kind, mark, context = row
     return KnownState(kind, mark, _unpack(context))
 
