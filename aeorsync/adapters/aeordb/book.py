@@ -209,7 +209,7 @@ class AeordbPeerBook:
         for key in keys:
             rows = self._all(sql, link, key)
             if rows:
-                found[key] = [_given(row) for row in rows]
+                found[key] = [_to_sent_state(row) for row in rows]
         return found
 
     def give(self, link: int, states: Mapping[bytes, KnownState], now_ms: int) -> int:
@@ -325,7 +325,7 @@ def _to_known_state(row: tuple[Any, ...]) -> KnownState:
     return KnownState(kind, mark, _unpack(context))
 
 
-def _given(row: tuple[Any, ...]) -> SentState:
+def _to_sent_state(row: tuple[Any, ...]) -> SentState:
     kind, mark, context, turn, at, doubt = row
     fields = {"turn": turn, "at": at, "is_doubtful": bool(doubt)}
     return SentState(kind, mark, _unpack(context), **fields)
