@@ -464,7 +464,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
     for batch in batches(wanted, BATCH_BYTES, BATCH_IDS):
         chunks = await context.remote.chunks(batch)
         lost.update((name, f"the peer does not hold chunk {name.hex()}") for name in batch)
-        good = {name: data for name, data in chunks.items() if _is_right(name, data)}
+        good = {name: data for name, data in chunks.items() if _is_valid_chunk(name, data)}
         for name in chunks.keys() - good.keys():
             lost[name] = f"chunk {name.hex()} does not match its name"
         await bridge.run(_store, context.repository, good)
@@ -533,7 +533,7 @@ def _drop_oversized(
     _drop(part, why)
 
 
-def _is_right(name: bytes, data: bytes) -> bool:
+def _is_valid_chunk(name: bytes, data: bytes) -> bool:
     return len(data) <= MAX_CHUNK and chunk_id(data) == name
 
 
