@@ -454,7 +454,7 @@ def _local_states(
 async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
     """Fetch the missing chunks of a batch. Changes with unavailable chunks become problems."""
     lost: dict[bytes, str] = {}
-    sizes = {name: _expected(file) for file in part.ids.values() for name in file.ids}
+    sizes = {name: _estimated_chunk_size(file) for file in part.ids.values() for name in file.ids}
     missing = await bridge.run(context.repository.store.touch, sizes)
     await bridge.run(_drop_oversized, context.repository, part, sizes, missing)
     missing.intersection_update(
@@ -554,7 +554,7 @@ def _drop(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) 
     part.new_changes = kept
 
 
-def _expected(file: _File) -> int:
+def _estimated_chunk_size(file: _File) -> int:
     return min(MAX_CHUNK, file.size // max(1, len(file.ids)) + 1)
 
 
