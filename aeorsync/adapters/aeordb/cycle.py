@@ -205,7 +205,7 @@ async def _apply_unreported_deletions(
     either.
     """
     changes = response.changes
-    live = {*_live(response), *(x.path for x in changes.files_modified)}
+    live = {*_added_paths(response), *(x.path for x in changes.files_modified)}
     live.update(x.path for x in changes.symlinks_modified)
     after, book, link = b"", context.book, context.link.id
     while keys := await bridge.run(book.past, link, context.acked, after, MAX_BATCH_PATHS):
@@ -287,16 +287,16 @@ async def _is_listing(
         return False
     if await bridge.run(_lists_known_path, context, response):
         return True
-    is_odd = context.is_first or all(map(is_private, _live(response)))
+    is_odd = context.is_first or all(map(is_private, _added_paths(response)))
     sample = await bridge.run(context.book.any_had, context.link.id) if is_odd else None
     if sample is None:
         return False
     path = from_key(sample)
     there = await context.remote.diff(None, current, [_SPECIAL.sub(r"\\\g<0>", path)])
-    return path not in _live(there)
+    return path not in _added_paths(there)
 
 
-def _live(response: AeordbDiff) -> list[str]:
+def _added_paths(response: AeordbDiff) -> list[str]:
     """Return the paths that a response lists as new."""
     changes = response.changes
     return [x.path for x in changes.files_added] + [x.path for x in changes.symlinks_added]
@@ -304,7 +304,7 @@ def _live(response: AeordbDiff) -> list[str]:
 
 def _lists_known_path(context: AeordbContext, response: AeordbDiff) -> bool:
     """Return whether a response lists as new any path that the peer had or was sent."""
-    paths = _live(response)
+    paths = _added_paths(response)
     for at in range(0, len(paths), MAX_BATCH_PATHS):
         keys = [_raw_key(path) for path in paths[at : at + MAX_BATCH_PATHS]]
         if context.book.had(context.link.id, keys) or context.book.given(context.link.id, keys):
