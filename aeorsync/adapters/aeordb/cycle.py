@@ -146,7 +146,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     for group in batches(((one, _size(one)) for one in told), PART_BYTES, MAX_BATCH_PATHS):
         report = await _apply_batch(context, group, wanted, progress, report)
         if is_listing:
-            await bridge.run(_list, context, group, progress.listing)
+            await bridge.run(_record_listed_paths, context, group, progress.listing)
     if is_listing:
         report = await _apply_unlisted_deletions(context, wanted, progress, report)
     report = await _apply_unreported_deletions(context, wanted, progress, response, report)
@@ -594,7 +594,7 @@ def _record_states(
     context.book.see(context.link.id, seen, progress.listing)
 
 
-def _list(context: AeordbContext, group: Sequence[AeordbChange], listing: int) -> None:
+def _record_listed_paths(context: AeordbContext, group: Sequence[AeordbChange], listing: int) -> None:
     keys = [_raw_key(told.path) for told in group]
     context.book.list_again(context.link.id, keys, listing)
 
