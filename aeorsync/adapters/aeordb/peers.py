@@ -190,7 +190,7 @@ class AeordbPeers:
         if puller.link is None:
             wanted = msgspec.structs.replace(reader_filter.wanted, excluded=PRIVATE)
             reader_filter = msgspec.structs.replace(reader_filter, wanted=wanted)
-            return replace(request, since=_plain(since), reader_filter=reader_filter)
+            return replace(request, since=_cursor_in_token(since), reader_filter=reader_filter)
         reader_filter = msgspec.structs.replace(reader_filter, includes_tombstones=True)
         reply = await bridge.run(self.page, puller.link.record.id, since, reader_filter)
         if reply.changes != Changes():
@@ -228,14 +228,14 @@ class AeordbPeers:
         return page.reply(next_token, more=not is_done(cursor, head), full=False)
 
 
-def _plain(since: str | None) -> str | None:
+def _cursor_in_token(since: str | None) -> str | None:
     """Return the cursor in a token of `format_token`; any other text unchanged."""
     token = None if since is None else parse_token(since)
     return since if token is None else token.since
 
 
 def _cursor(repository: Repository, head: Head, since: str | None) -> Cursor:
-    token = parse_hex(_plain(since) or "")
+    token = parse_hex(_cursor_in_token(since) or "")
     if token is not None and is_usable(token, head, repository):
         return token
     return start(repository, head)
