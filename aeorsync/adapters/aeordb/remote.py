@@ -27,7 +27,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
 
-_GOOD: Final = frozenset({"healthy", "degraded", "unhealthy"})
+_RUNNING_STATUSES: Final = frozenset({"healthy", "degraded", "unhealthy"})
 _DATE_MS: Final = 1000
 """Resolution of a ``Date`` header."""
 
@@ -192,7 +192,7 @@ class AeordbPeer:
         began, sent = wall.monotonic(), wall.now_ms()
         look = await self.remote.look()
         trip = (wall.monotonic() - began) * 1e3
-        if look.health.status not in _GOOD:
+        if look.health.status not in _RUNNING_STATUSES:
             return f"it says that it is {look.health.status!r:.50}"
         if look.date_ms is None:
             return None
