@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from aeorsync.adapters.aeordb.states import (
-    CUT,
+    AEORDB_CHUNK_SIZE,
     KnownState,
     absolute_target,
     context_of_change,
@@ -207,13 +207,13 @@ def mark_of(repository: Repository, path: TreePath, version: Version) -> bytes:
 
 
 def _pieces(repository: Repository, content: Content) -> Iterator[bytes]:
-    """Yield a file's chunk IDs as on an AeorDB node, which splits every `CUT` bytes."""
-    if content.size <= CUT:
+    """Yield a file's chunk IDs as on an AeorDB node, which splits every `AEORDB_CHUNK_SIZE` bytes."""
+    if content.size <= AEORDB_CHUNK_SIZE:
         pairs = [(name, size) for _, name, size in repository.references(content)]
         if len(pairs) <= 1:
             return iter([name for name, _ in pairs])
     elif all(
-        size == CUT or offset + size == content.size
+        size == AEORDB_CHUNK_SIZE or offset + size == content.size
         for offset, _, size in repository.references(content)
     ):
         return (name for _, name, _ in repository.references(content))

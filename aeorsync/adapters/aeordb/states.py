@@ -31,7 +31,7 @@ from aeorsync.core.paths import TreePath, resolve_link
 from aeorsync.core.replication.cursors import Cursor, format_hex, parse_hex
 from aeorsync.core.versions import Entry, Vector
 
-CUT: Final = 262_144
+AEORDB_CHUNK_SIZE: Final = 262_144
 """AeorDB's chunk size, in bytes."""
 GONE: Final = b""
 """The mark of a path at which nothing exists."""
@@ -141,9 +141,9 @@ def cut(data: Iterable[bytes | memoryview]) -> Iterator[bytes]:
     waiting = bytearray()
     for piece in data:
         waiting += piece
-        while len(waiting) >= CUT:
-            yield bytes(waiting[:CUT])
-            del waiting[:CUT]
+        while len(waiting) >= AEORDB_CHUNK_SIZE:
+            yield bytes(waiting[:AEORDB_CHUNK_SIZE])
+            del waiting[:AEORDB_CHUNK_SIZE]
     if waiting:
         yield bytes(waiting)
 

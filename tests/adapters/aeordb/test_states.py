@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.adapters.aeordb.states import (
-    CUT,
+    AEORDB_CHUNK_SIZE,
     KnownState,
     absolute_target,
     cut,
@@ -64,12 +64,12 @@ def test_other_text_is_not_a_token(text: str) -> None:
     assert parse_token(text) is None
 
 
-@pytest.mark.parametrize("sizes", [(), (0, 1), (CUT,), (CUT - 1, 1, 1), (3, 2 * CUT, 0, CUT - 4)])
+@pytest.mark.parametrize("sizes", [(), (0, 1), (AEORDB_CHUNK_SIZE,), (AEORDB_CHUNK_SIZE - 1, 1, 1), (3, 2 * AEORDB_CHUNK_SIZE, 0, AEORDB_CHUNK_SIZE - 4)])
 def test_pieces_are_cut_where_aeordb_cuts(sizes: tuple[int, ...]) -> None:
     parts = [random.Random(size).randbytes(size) for size in sizes]
     whole = b"".join(parts)
     pieces = list(cut(parts))
-    assert pieces == [whole[at : at + CUT] for at in range(0, len(whole), CUT)]
+    assert pieces == [whole[at : at + AEORDB_CHUNK_SIZE] for at in range(0, len(whole), AEORDB_CHUNK_SIZE)]
 
 
 @settings(max_examples=25)
