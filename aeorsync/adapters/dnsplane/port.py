@@ -232,7 +232,7 @@ class Admin:
             _log.warning("wrong admin token at the cluster port")
             return AdminFail("invalid admin token")
         try:
-            values, peers = _checked(change)
+            values, peers = _validate_change(change)
             member = self._node.member
             async with self._turn:
                 # Change the role first, because the node's settings may forbid it.
@@ -277,7 +277,7 @@ def _role(change: AdminChange) -> dict[str, bool | None]:
     return {name: value for name, value in said.items() if value is not None}
 
 
-def _checked(change: AdminChange) -> tuple[dict[str, object], list[str]]:
+def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]:
     """Validate a change. Return the new values by `Settings` field, and the peer URLs."""
     values: dict[str, object] = {}
     token, interval_s = change.cluster_auth_token, change.cluster_sync_interval_seconds
