@@ -171,7 +171,7 @@ def import_snapshot(
         held = list(files.read(view))
         known = {record.identity: record for record in reversed(held)}
         edits: list[Edit] = [
-            _writing(repository, *_target_path(view, known.get(identity), name), plain, at_s)
+            _make_write_edit(repository, *_target_path(view, known.get(identity), name), plain, at_s)
             for identity, (plain, name) in sent.items()
             if identity not in known or _is_replaced(known[identity], plain, mark, at_s)
         ]
@@ -208,7 +208,7 @@ def _seen(record: RecordFile) -> Vector:
     return record.version.context if is_disputed else record.entry.context
 
 
-def _writing(
+def _make_write_edit(
     repository: Repository, path: TreePath, seen: Vector, plain: bytes, at_s: int | None
 ) -> Edit:
     text = msgspec.json.format(plain, indent=2) + b"\n"
