@@ -194,7 +194,7 @@ def _is_replaced(known: RecordFile, plain: bytes, mark: int, at_s: int | None) -
 def _target_path(view: View, known: RecordFile | None, name: str) -> tuple[TreePath, Vector]:
     """Return the path for a record, and the versions that it replaces there."""
     if known is not None:
-        return known.path, _seen(known)
+        return known.path, _seen_context(known)
     path, numbers = join(FOLDER, name), count(2)
     # The file with that name may hold another record or unrelated content.
     while (entry := view.entry(to_key(path))) is not None and visible_versions(entry).is_live:
@@ -202,7 +202,7 @@ def _target_path(view: View, known: RecordFile | None, name: str) -> tuple[TreeP
     return path, () if entry is None else entry.context
 
 
-def _seen(record: RecordFile) -> Vector:
+def _seen_context(record: RecordFile) -> Vector:
     """Return the context that a dnsplane node has seen, which excludes conflict losers."""
     is_disputed = visible_versions(record.entry).losers
     return record.version.context if is_disputed else record.entry.context
@@ -221,7 +221,7 @@ def _make_write_edit(
 def _delete(record: RecordFile, draft: Draft) -> None:
     # Keep the file if someone has changed it since it was read.
     if draft.entry(to_key(record.path)) == record.entry:
-        delete_one(draft, record.path, _seen(record))
+        delete_one(draft, record.path, _seen_context(record))
 
 
 def _all_of(edits: Sequence[Edit], draft: Draft) -> None:
