@@ -40,7 +40,9 @@ _CANDIDATE_CODE_PAGES: Final = [
     *("cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
 ]
 """Candidate code pages for detection."""
-_DECLARABLE_CODECS: Final = re.compile("utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-")
+_DECLARABLE_CODECS: Final = re.compile(
+    "utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-"
+)
 """Codecs that a file may declare. Python also has unsuitable codecs, such as base64 and zlib."""
 _SUPERSETS: Final = {
     "iso8859-1": _DEFAULT_CODE_PAGE,
@@ -128,7 +130,9 @@ def _declared_codec(stated: str | None) -> str | None:
         name = None if stated is None else codecs.lookup(stated).name
     except (LookupError, ValueError):
         return None
-    return _SUPERSETS.get(name, name) if name is not None and _DECLARABLE_CODECS.match(name) else None
+    return (
+        _SUPERSETS.get(name, name) if name is not None and _DECLARABLE_CODECS.match(name) else None
+    )
 
 
 def _detect_code_page(data: bytes) -> str:

@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.search import kinds
-from aeorsync.search.database import DUE_SLOW_RETRY, Counts, State, PendingText
+from aeorsync.search.database import DUE_SLOW_RETRY, Counts, PendingText, State
 from aeorsync.search.worker import WORK_S, LostWorkerError, Worker
 from aeorsync.storage.content.files import FileReader, PeekingSource
 from aeorsync.storage.repository import Repository

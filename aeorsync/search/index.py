@@ -12,7 +12,7 @@ from typing import Final
 
 import zstandard
 
-from aeorsync.search.database import Counts, State, PendingText, open_writer, text_of
+from aeorsync.search.database import Counts, PendingText, State, open_writer, text_of
 from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, Kind, missing
 from aeorsync.search.words import fold, name_tokens, spaced

@@ -82,7 +82,8 @@ _HIDDEN_GROUPS: Final = frozenset(
     b"fonttbl colortbl stylesheet info pict objdata fldinst listtext pntext nonshppict shprslt sn"
     b" xe tc filetbl revtbl listtable".split()
 )
-"""Groups without visible text. Groups that start with a star are hidden too, except `_VISIBLE_GROUPS`."""
+"""Groups without visible text. Groups that start with a star are hidden too, except
+`_VISIBLE_GROUPS`."""
 _VISIBLE_GROUPS: Final = frozenset((b"footnote", b"annotation", b"shptxt"))
 _SIGNS: Final = {
     **dict.fromkeys((b"par", b"line", b"row", b"page", b"sect", b"\n", b"\r"), "\n"),

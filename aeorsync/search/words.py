@@ -119,7 +119,11 @@ def fold(text: str) -> str:
 
 def spaced(folded: str) -> str:
     """Return a folded text in its indexed form, with spaces around all words."""
-    return folded if folded.isascii() else _SINGLE_CHAR_TOKEN.sub(r" \g<0> ", _expand_letter_pairs(folded))
+    return (
+        folded
+        if folded.isascii()
+        else _SINGLE_CHAR_TOKEN.sub(r" \g<0> ", _expand_letter_pairs(folded))
+    )
 
 
 def _expand_letter_pairs(folded: str) -> str:
@@ -217,7 +221,9 @@ class Word(msgspec.Struct, frozen=True):
     @property
     def _begins_name(self) -> bool:
         """Whether the term must start a word. A single letter would match most names."""
-        return (self.form == "phrase" or len(self.text) == 1) and not _SINGLE_CHAR_TOKEN.match(self.text)
+        return (self.form == "phrase" or len(self.text) == 1) and not _SINGLE_CHAR_TOKEN.match(
+            self.text
+        )
 
     @property
     def _ends_name(self) -> bool:

@@ -72,8 +72,12 @@ class Worker:
                         process.wait(_EXIT_TIMEOUT_S)
                 had_begun, stderr_output = self._has_begun, self.stop()
                 if stderr_output and not had_begun:
-                    raise LostWorkerError(f"its process does not start: {stderr_output}") from error
-                raise LostWorkerError(f"{error} ({stderr_output})" if stderr_output else str(error)) from error
+                    raise LostWorkerError(
+                        f"its process does not start: {stderr_output}"
+                    ) from error
+                raise LostWorkerError(
+                    f"{error} ({stderr_output})" if stderr_output else str(error)
+                ) from error
             self._has_begun = True
             result, refusal = msgspec.msgpack.decode(answer)
             if refusal is not None:

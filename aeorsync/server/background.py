@@ -199,7 +199,9 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
         pressed = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
-        spare = _GcTrigger(node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S)
+        spare = _GcTrigger(
+            node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S
+        )
         while True:
             await bridge.run(node.repository.store.room.keep)
             await pressed.submit_if_due()
@@ -212,7 +214,9 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 node.files.sorted_folders.rest()
                 node.files.told.tidy()
                 resources.release_memory()
-            for item in due_items(node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval):
+            for item in due_items(
+                node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval
+            ):
                 await _submit_task(node, item.task_type, item.args, item.id)
             if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(
                 node, now_ms

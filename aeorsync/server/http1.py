@@ -533,7 +533,9 @@ _NO_HOST: Final = _bad_request("the request has no Host field")
 _HOSTS: Final = _bad_request("the request has several Host fields")
 _BAD_HOST: Final = _bad_request("the Host field is no host with or without a port")
 _CODED: Final = _bad_request("no transfer coding is understood but chunked")
-_OLD_CODED: Final = _bad_request("HTTP/1.0 has no transfer codings; send Content-Length, or use HTTP/1.1")
+_OLD_CODED: Final = _bad_request(
+    "HTTP/1.0 has no transfer codings; send Content-Length, or use HTTP/1.1"
+)
 
 
 def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:

@@ -17,7 +17,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import from_key, parse
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, SearchFields, SearchCursor, SearchQuery
+from aeorsync.search.finder import Finder, FoundIn, SearchCursor, SearchFields, SearchQuery
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_query
 from aeorsync.storage.changes.operations import FileState, put_file

@@ -10,7 +10,14 @@ import pytest
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import from_key
 from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, SearchFields, SearchCursor, SearchMatch, SearchQuery
+from aeorsync.search.finder import (
+    Finder,
+    FoundIn,
+    SearchCursor,
+    SearchFields,
+    SearchMatch,
+    SearchQuery,
+)
 from aeorsync.search.follower import Follower
 from aeorsync.search.index import Index
 from aeorsync.search.words import parse_query

@@ -594,7 +594,9 @@ def _record_states(
     context.book.see(context.link.id, seen, progress.listing)
 
 
-def _record_listed_paths(context: AeordbContext, group: Sequence[AeordbChange], listing: int) -> None:
+def _record_listed_paths(
+    context: AeordbContext, group: Sequence[AeordbChange], listing: int
+) -> None:
     keys = [_raw_key(told.path) for told in group]
     context.book.list_again(context.link.id, keys, listing)
 

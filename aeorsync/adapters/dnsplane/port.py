@@ -264,7 +264,9 @@ class Admin:
         known = {urlsplit(url).netloc: url for url in urls}
         unknown_addresses = [one for one in addresses if urlsplit(one).netloc not in known]
         if unknown_addresses:
-            _log.info("ignoring addresses that are not nodes of this cluster", peers=unknown_addresses)
+            _log.info(
+                "ignoring addresses that are not nodes of this cluster", peers=unknown_addresses
+            )
         return [known[urlsplit(one).netloc] for one in addresses if one not in unknown_addresses]
 
 

@@ -171,14 +171,16 @@ def import_snapshot(
         held = list(files.read(view))
         known = {record.identity: record for record in reversed(held)}
         edits: list[Edit] = [
-            _make_write_edit(repository, *_target_path(view, known.get(identity), name), plain, at_s)
+            _make_write_edit(
+                repository, *_target_path(view, known.get(identity), name), plain, at_s
+            )
             for identity, (plain, name) in sent.items()
             if identity not in known or _is_replaced(known[identity], plain, mark, at_s)
         ]
     own = [one for one in held if one.version.author == mark]
     edits += [partial(_delete, one) for one in own if one.identity not in sent]
     for start in range(0, len(edits), MAX_COMMIT):
-        some = partial(_all_of, edits[start : start + MAX_COMMIT])
+        some = partial(_apply_edits, edits[start : start + MAX_COMMIT])
         repository.commit(some, Intent(author=mark)).result()
     return len(edits)
 
@@ -224,7 +226,7 @@ def _delete(record: RecordFile, draft: Draft) -> None:
         delete_one(draft, record.path, _seen_context(record))
 
 
-def _all_of(edits: Sequence[Edit], draft: Draft) -> None:
+def _apply_edits(edits: Sequence[Edit], draft: Draft) -> None:
     for edit in edits:
         edit(draft)
 

@@ -25,7 +25,14 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.bridge import raise_if_cancelled
-from aeorsync.search.finder import Finder, FoundIn, SearchFields, SearchCursor, SearchMatch, SearchQuery
+from aeorsync.search.finder import (
+    Finder,
+    FoundIn,
+    SearchCursor,
+    SearchFields,
+    SearchMatch,
+    SearchQuery,
+)
 from aeorsync.search.ranking import Snippet
 from aeorsync.search.search import Search
 from aeorsync.search.words import parse_query

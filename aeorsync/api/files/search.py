@@ -87,7 +87,9 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     parameters=(
         Parameter("q", {"type": "string", "maxLength": MAX_QUERY_CHARS}, "The search terms."),
         Parameter("in", {"type": "string"}, "Search only in this folder."),
-        Parameter("kind", {"enum": list(SEARCH_FIELDS)}, "Whether to search names, contents or both."),
+        Parameter(
+            "kind", {"enum": list(SEARCH_FIELDS)}, "Whether to search names, contents or both."
+        ),
         Parameter(
             "limit",
             {"type": "integer", "minimum": 1, "maximum": MAX_FOUND, "default": DEFAULT_LIMIT},

@@ -64,12 +64,23 @@ def test_other_text_is_not_a_token(text: str) -> None:
     assert parse_token(text) is None
 
 
-@pytest.mark.parametrize("sizes", [(), (0, 1), (AEORDB_CHUNK_SIZE,), (AEORDB_CHUNK_SIZE - 1, 1, 1), (3, 2 * AEORDB_CHUNK_SIZE, 0, AEORDB_CHUNK_SIZE - 4)])
+@pytest.mark.parametrize(
+    "sizes",
+    [
+        (),
+        (0, 1),
+        (AEORDB_CHUNK_SIZE,),
+        (AEORDB_CHUNK_SIZE - 1, 1, 1),
+        (3, 2 * AEORDB_CHUNK_SIZE, 0, AEORDB_CHUNK_SIZE - 4),
+    ],
+)
 def test_pieces_are_cut_where_aeordb_cuts(sizes: tuple[int, ...]) -> None:
     parts = [random.Random(size).randbytes(size) for size in sizes]
     whole = b"".join(parts)
     pieces = list(cut(parts))
-    assert pieces == [whole[at : at + AEORDB_CHUNK_SIZE] for at in range(0, len(whole), AEORDB_CHUNK_SIZE)]
+    assert pieces == [
+        whole[at : at + AEORDB_CHUNK_SIZE] for at in range(0, len(whole), AEORDB_CHUNK_SIZE)
+    ]
 
 
 @settings(max_examples=25)
