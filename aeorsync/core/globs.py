@@ -43,7 +43,7 @@ MAX_ALTERNATIVES = 256
 MAX_EXPANDED = 4096  # symbols of one glob, braces expanded
 MAX_EXPANDED_ALL = 16_384  # symbols in a set; worst case 0.1 ms per byte of a path
 
-MAX_WEIGHT = 4096  # limit for user-supplied globs; worst case 1 ms for a 250-byte path
+MAX_WEIGHT = 4096  # limit for user globs; worst case 1 ms for a 250-byte path
 _WILDCARD_WEIGHT = 64
 """Weight of a `?` or of brackets after a star. Each may double the number of RE2 states."""
 

@@ -1,7 +1,7 @@
-"""Names chunks, files and tree nodes by their content: BLAKE3-256, with one prefix per kind.
+"""Computes the content ids of chunks, files and tree nodes with BLAKE3-256.
 
-The prefix keeps kinds apart: a chunk and a tree node never have the same name. All formulas but
-that of the tree node are part of the wire protocol (`docs/protocol/`).
+Each kind has its own prefix, so a chunk and a tree node never have the same id. All formulas
+except that of the tree node are part of the wire protocol (`docs/protocol/`).
 
     chunk              H("chunk:" + bytes)
     content            H(bytes of the whole file)
@@ -9,7 +9,7 @@ that of the tree node are part of the wire protocol (`docs/protocol/`).
     symlink identity   H("symlinkid:" + path + NUL + target)
     tree node          H("node:" + body)
 
-A hash is 32 bytes in memory and on disk, 64 lower-case hex digits in JSON.
+A hash is 32 bytes in memory and on disk, and 64 lowercase hex digits in JSON.
 """
 
 from blake3 import blake3
@@ -68,7 +68,7 @@ def parse_hash(text: str) -> Hash:
         name = bytes.fromhex(text)
     except ValueError:
         name = b""
-    # `fromhex` skips spaces between digits; with both lengths right there are none.
+    # `fromhex` ignores spaces between digits. Checking both lengths rules them out.
     if len(name) != HASH_SIZE or len(text) != _HEX_SIZE:
         raise BadRequestError("A hash must be 64 hexadecimal digits.")
     return name

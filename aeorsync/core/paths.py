@@ -34,7 +34,7 @@ TreePath = NewType("TreePath", str)
 MAX_PATH = 4096  # bytes of UTF-8, leading slash included
 MAX_NAME = 255  # bytes of UTF-8
 MAX_ESCAPED = 4 * MAX_PATH  # bytes of a percent-encoded path
-MAX_DECODINGS = 3  # how often a later reader might decode again by mistake
+MAX_DECODINGS = 3  # how many accidental extra decodings are guarded against
 
 ROOT = TreePath("/")
 SYSTEM = TreePath("/.aeordb-system")
@@ -147,7 +147,7 @@ def to_key(path: TreePath) -> bytes:
 
 
 def from_key(key: bytes) -> TreePath:
-    """Return the path of a key that `to_key` made or `parse_key` accepted."""
+    """Return the path of a key that `to_key` created or `parse_key` accepted."""
     return TreePath("/" + key.decode().replace("\0", "/"))
 
 
@@ -189,7 +189,7 @@ def parent(path: TreePath) -> TreePath:
 
 
 def join(path: TreePath, component: str) -> TreePath:
-    """Return the path of the entry ``component`` (a name from the tree, trusted) in ``path``."""
+    """Return the path of a child of ``path``. ``component`` is not validated."""
     return TreePath(f"/{component}" if path == ROOT else f"{path}/{component}")
 
 

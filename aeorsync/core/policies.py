@@ -33,7 +33,7 @@ from aeorsync.errors import BadRequestError
 
 Conflicts = Literal["keep", "newest"]
 Copies = int | Literal["all"]
-"""How many nodes keep the content of files."""
+"""The number of nodes that store file content."""
 MAX_COPIES: Final = 100
 MAX_ZONES: Final = 20
 NEWEST: Final = frozenset({"newest", "lww", "lww_per_node", "global_lww"})
@@ -63,7 +63,7 @@ class PathPolicy(msgspec.Struct, frozen=True):
     consistency: str | None = None  # the level of writes; None where the node's settings decide
     conflicts: Conflicts = "keep"
     writers: tuple[int, ...] = ()  # ids of the nodes that may change it; empty for all nodes
-    copies: int | None = None  # how many nodes keep its content; None for all that may
+    copies: int | None = None  # nodes that store its content; None for all
     # The zones of the nodes that may keep its content; empty for all zones.
     zones: tuple[str, ...] = ()
     # Seconds for which its replaced versions are kept; None where the node's settings decide.
@@ -71,7 +71,7 @@ class PathPolicy(msgspec.Struct, frozen=True):
 
     @property
     def is_placed(self) -> bool:
-        """Whether only some nodes keep its content (`core.placement`)."""
+        """Whether only some nodes store the path's content (`core.placement`)."""
         return self.copies is not None or bool(self.zones)
 
     @property

@@ -70,10 +70,10 @@ def unicode_forms(text: str) -> tuple[str, ...]:
 
 
 def spellings(path: str) -> Iterable[TreePath]:
-    """Return the paths under which the data of a path may be stored; the path itself is first.
+    """Return the Unicode spellings under which a path may be stored, itself first.
 
-    Each name may come from another computer, and so have a Unicode form of its own. Beyond
-    `MAX_SPELLINGS`, the remaining names all have the same form.
+    Each name may come from a different computer, and so have its own Unicode form. Beyond
+    `MAX_SPELLINGS` combinations, the remaining names all use the same form.
     """
     if path.isascii():
         return [TreePath(path)]

@@ -99,7 +99,7 @@ class Reason(Enum):
 
 
 class Policy(NamedTuple):
-    """What the settings of the folder allow."""
+    """The actions that the folder's settings allow."""
 
     direction: Direction = Direction.BOTH
     delete_local: bool = True
@@ -110,7 +110,7 @@ class Decision(NamedTuple):
     """The action on a path, with its details."""
 
     verb: Verb
-    # For an upload or a deletion on the server: the state it was made from.
+    # For an upload or a remote deletion: the state on which it is based.
     base: Base = Base.AGREED
     is_conflict: bool = False  # for an upload: whether the server will then have two versions
     reason: Reason | None = None  # for `Verb.KEEP`: why both sides stay as they are

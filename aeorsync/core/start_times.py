@@ -41,7 +41,7 @@ def to_glob(at_ms: int) -> str:
 
 
 def start_of(excludes: Iterable[str]) -> int | None:
-    """Return the start time among some globs; None if there is none."""
+    """Return the start time encoded in exclude globs, or None."""
     found = [_read(one[len(_GLOB) :]) or 0 for one in excludes if one.startswith(_GLOB)]
     return max(found, default=None)
 

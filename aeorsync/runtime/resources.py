@@ -52,12 +52,12 @@ def reduce_gc_frequency() -> None:
 
 
 def keep_spare() -> bool:
-    """Keep some freed memory for the next allocations.
+    """Make the allocator retain some freed memory for later allocations.
 
-    Otherwise each buffer of a MiB or two comes from the system, which has to find and clear its
-    pages. In a transfer of 1 GiB that took a third of all system time, at either end.
+    Otherwise each buffer of one or two MiB comes from the kernel, which has to find and clear its
+    pages. In a transfer of 1 GiB, that took a third of all system time on both ends.
 
-    Returns whether the C library supports it.
+    Returns whether the C library supports this.
     """
     return _set(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set(_M_TRIM_THRESHOLD, TRIM_THRESHOLD)
 

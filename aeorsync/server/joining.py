@@ -101,8 +101,8 @@ class Joiner:
     async def join(self, request: JoiningRequest, *, is_host: bool = False) -> JoiningReply:
         """Merge this node's cluster with that of another node.
 
-        If this raises, nothing has changed on this node, except that the link is kept to a node
-        that was asked to join and may have done so.
+        If this method raises, nothing has changed on this node, with one exception: the connection
+        to a node that was asked to join is kept, because that node may have joined.
 
         With ``is_host``, the other node joins this node's cluster if both are standalone, and a
         standalone node brings its files along without further consent.
@@ -148,7 +148,7 @@ class Joiner:
             if may_invite:
                 try:
                     return await self._invite(remote, request, is_host=is_host)
-                except NotFoundError as error:  # nodes of the first release cannot join like this
+                except NotFoundError as error:  # the first release cannot join at run time
                     if not is_alone:
                         text = f"{address} cannot join while it runs; start it with --join"
                         raise BadRequestError(f"{text}; nothing was changed") from error
@@ -175,7 +175,7 @@ class Joiner:
         folder, repository = self.folder, self.data.repository
         granted = await join_existing(join_settings, folder, repository, None, dial, ask)
         if isinstance(terms.direction, str):
-            # The other node cannot read anything here before this one has its key.
+            # The other node cannot read anything from this node until this node has its key.
             await set_remote_direction(remote, self.member.node_id, terms.direction)
         if granted is None or granted.signing_key == key.to_text():
             known = None if granted is None else granted.node_id

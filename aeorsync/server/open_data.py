@@ -198,12 +198,12 @@ async def join_existing(
     dial: Dial,
     ask: Callable[[], Awaitable[GrantedJoin | None]],
 ) -> GrantedJoin | None:
-    """Join the cluster in the settings with an existing node, unless it is a member already.
+    """Join an existing node to the configured cluster, unless it is already a member.
 
-    Nothing is stored yet: the caller saves the grant, and the next start carries it out.
+    Nothing is stored yet. The caller saves the grant, and the next start completes the join.
 
     Raises:
-        StartupError: The cluster refused or does not answer, or a person has to agree first.
+        StartupError: The cluster refused or does not respond, or a user must agree first.
     """
     if not settings.join or _has_joined(folder, repository, settings.join):
         return None

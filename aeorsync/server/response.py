@@ -101,7 +101,7 @@ class Sender:
 
     @property
     def is_event_stream(self) -> bool:
-        """Whether the response has begun, and ends only when its client leaves."""
+        """Whether the response is an event stream, which ends only when the client leaves."""
         types = (text for name, text in self._fields if name == b"content-type")
         return any(text.startswith(b"text/event-stream") for text in types)
 
@@ -148,7 +148,7 @@ class Sender:
         transport = self._cycle.transport
         if not self._may_lend(is_light=is_light):
             return None
-        # With a limit of 0, draining waits until the buffer is empty; by default some may be left.
+        # With a limit of 0, draining waits until the buffer is completely empty.
         transport.set_write_buffer_limits(0)
         try:
             await self._drain()
@@ -182,7 +182,7 @@ class Sender:
     def break_off(self) -> None:
         """Reset the connection if the client could mistake a partial response for all of it."""
         if self._is_unframed and not self._cycle.response_complete:
-            self._cycle.transport.abort()  # closing would tell a client over TLS that all has come
+            self._cycle.transport.abort()  # over TLS, closing signals a complete response
 
     async def _drop_body(self) -> None:
         """Read and discard the rest of the body, for at most `DRAIN_SECONDS`.

@@ -32,8 +32,9 @@ from aeorsync.storage.data_folder import DataFolder
 
 DRAIN_SECONDS = 20
 KEEP_ALIVE_SECONDS = 150
-"""Longer than proxies keep an idle connection (Caddy: 120 s), so that the proxy closes it first. A
-node could close it just as the proxy sends a request, which a proxy cannot repeat."""
+"""Longer than the idle timeout of proxies (Caddy: 120 s), so that the proxy closes first.
+Otherwise the node could close a connection just as the proxy sends a request, which the proxy
+cannot retry."""
 BACKLOG = 1024
 _TLS_CLOSING_SECONDS = 86_400
 """Timeout for finishing a response over TLS. Clients that do not read are disconnected much
@@ -184,7 +185,7 @@ def listen(settings: Settings) -> list[socket.socket]:
 
 @contextmanager
 def listen_on_cluster_port(settings: Settings) -> Iterator[list[socket.socket]]:
-    """Listen at ``--cluster-port`` until the end of the block; yields no socket without one."""
+    """Listen on ``--cluster-port`` within the block. Yield no sockets if it is not set."""
     with ExitStack() as stack:
         port = settings.cluster_port
         sockets = listen_at(settings.host, port, "--cluster-port") if port else []

@@ -166,12 +166,12 @@ def _is_conflict(draft: Draft, path: TreePath) -> bool:
 
 
 def assemble(repository: Repository, ids: Sequence[bytes], size: int) -> Content:
-    """Return the content of a file after reading all its chunks. Blocking.
+    """Read all chunks of a file and return its `Content`. Blocking.
 
-    ``ids`` are in file order, and ``size`` is what the peer reports.
+    ``ids`` are in file order, and ``size`` is the size that the peer reports.
 
     Raises:
-        CorruptError: A chunk is missing or damaged, or they do not add up to the size.
+        CorruptError: A chunk is missing or damaged, or the chunks do not add up to the size.
     """
     if len(ids) > size // DENSITY + SLACK:
         raise CorruptError("the file is cut into more chunks than any file needs")
@@ -207,7 +207,7 @@ def mark_of(repository: Repository, path: TreePath, version: Version) -> bytes:
 
 
 def _pieces(repository: Repository, content: Content) -> Iterator[bytes]:
-    """Yield a file's chunk IDs as on an AeorDB node, which splits every `AEORDB_CHUNK_SIZE` bytes."""
+    """Yield the chunk IDs that a file has in AeorDB's fixed-size chunking."""
     if content.size <= AEORDB_CHUNK_SIZE:
         pairs = [(name, size) for _, name, size in repository.references(content)]
         if len(pairs) <= 1:

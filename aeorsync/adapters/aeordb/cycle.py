@@ -391,7 +391,7 @@ def _classify_change(
 def _read(
     path: TreePath, told: AeordbChange, had: KnownState | None
 ) -> tuple[ReportedState, _File | None]:
-    """Return the checked change, and the chunks if it is a file."""
+    """Validate a change. Return its state, and its chunks if it is a file."""
     item = told.item
     if isinstance(item, AeordbFile):
         file = _read_file(item)
@@ -437,7 +437,7 @@ def _read_file(item: AeordbFile) -> _File:
 def _local_states(
     repository: Repository, view: View, finding: ReportedState, size: int
 ) -> Iterator[KnownState]:
-    """Yield the states of this node's versions that may be equal to the reported one."""
+    """Yield the states of local versions that may equal the reported state."""
     entry = view.entry(to_key(finding.path))
     for version in entry.versions if entry is not None else ():
         if version.deleted or version.kind != finding.kind:

@@ -142,7 +142,7 @@ class AeordbPeers:
     def __init__(
         self, repository: Repository, book: AeordbPeerBook, secret: bytes, wall: WallClock
     ) -> None:
-        """Exchange the files of ``repository``; ``secret`` is `Node.seal_secret`."""
+        """Sync the files of ``repository``. ``secret`` is `Node.seal_secret`."""
         self._repository = repository
         self._book = book
         self._secret = secret
@@ -296,7 +296,7 @@ class AeordbPuller:
 
     link: Link | None  # the peer connection, or None if it is not a peer
     is_ready: bool  # whether it may get changes now
-    given: PeerScope  # the paths of which it may get changes
+    given: PeerScope  # the paths whose changes it may receive
 
     def schedule_follow_up(self) -> None:
         """Schedule a pull in `FOLLOW_UP_PULL_S`, to check that the node applied the changes."""

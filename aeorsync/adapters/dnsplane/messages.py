@@ -131,7 +131,7 @@ def encode(message: Answer | Asked) -> bytes:
 
 
 def parse_length(head: bytes, most: int = MAX_FRAME) -> int:
-    """Return the length of the body that follows the ``HEAD_SIZE`` bytes of its head."""
+    """Return the body length stated in a frame header of ``HEAD_SIZE`` bytes."""
     length: int = _HEAD.unpack(head)[0]
     if length > most:
         raise BadRequestError(f"a message has at most {most} bytes here; this says {length}")
@@ -139,7 +139,7 @@ def parse_length(head: bytes, most: int = MAX_FRAME) -> int:
 
 
 def parse_message(body: bytes) -> Asked | None:
-    """Return the message in the body of a frame; None if it is of another type."""
+    """Parse the body of a frame. Return None if the message type is unknown."""
     if body.count(b",") >= MAX_VALUES:
         raise BadRequestError(f"a message has at most {MAX_VALUES} values")
     try:

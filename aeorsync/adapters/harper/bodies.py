@@ -1,6 +1,6 @@
-"""The JSON bodies of ``POST /operations``, as Harper prints them.
+"""The JSON bodies of ``POST /operations``, in Harper's format.
 
-A database is a folder at the root, and a table is a folder in it.
+A database is a top-level folder, and a table is a folder inside a database.
 """
 
 from typing import Annotated

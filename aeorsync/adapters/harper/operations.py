@@ -193,7 +193,7 @@ def _name(order: ClusterNodeTerms) -> str:
 
 
 def _key(stated: Credentials | str) -> str:
-    """Return the key in some credentials."""
+    """Extract the API key from credentials or an ``Authorization`` header value."""
     if isinstance(stated, Credentials):
         return stated.password
     kind, _, rest = stated.strip().partition(" ")
@@ -252,12 +252,12 @@ def _connection(
 
 
 def _databases(shown: list[Subscription] | None) -> list[str]:
-    """Return the folders at the root that are exchanged, each once."""
+    """Return the distinct top-level folders that are synced."""
     return [*dict.fromkeys(one.database or "*" for one in shown or (Subscription(),))]
 
 
 def _last_written(repository: Repository) -> dict[int, int]:
-    """Return when the last change that came from each node was written, by node id. Blocking."""
+    """Return the write time of the last change received from each node. Blocking."""
     found: dict[int, int] = {}
     with repository.view() as view:
         for change in repository.changes(max(0, view.head.seq - _RECENT_CHANGES), _RECENT_CHANGES):
@@ -286,7 +286,7 @@ async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
         try:
             if is_new:
                 await call.node.member.add_peer(address)
-        except ConflictError:  # it is this node: all nodes are often given the same list
+        except ConflictError:  # the route is this node; nodes often share one list
             is_new = False
         (reply.set if is_new else reply.skipped).append(route)
     return reply
@@ -321,7 +321,7 @@ def _host_and_port(address: str) -> tuple[str | None, int]:
 
 
 def _address(call: Call, route: AnyRoute) -> str:
-    """Return the base URL that a route stands for."""
+    """Convert a route to a base URL."""
     if isinstance(route, str):
         return parse_address(expand_address(route, scheme_of(call)))
     host = f"[{route.hostname}]" if ":" in route.hostname else route.hostname
@@ -385,7 +385,7 @@ def scheme_of(call: Call) -> str:
 
 
 async def find_node(call: Call, name: str) -> int | None:
-    """Return the id of the node with a name or address; None if this node knows none."""
+    """Return the id of the node with this name or address, or None if it is unknown."""
     node = call.node
     removed = await node.member.roster.removed()
     facts = await bridge.run(node.member.roster.facts.all)
@@ -409,7 +409,7 @@ async def find_node(call: Call, name: str) -> int | None:
 
 
 def _spellings(addresses: tuple[str, ...]) -> Iterator[str]:
-    """Yield the ways to write an address."""
+    """Yield the URL, the host and port, and the host of each address."""
     for address in addresses:
         parts = urlsplit(address)
         yield from (address, parts.netloc, parts.hostname or "")

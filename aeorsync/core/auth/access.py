@@ -115,7 +115,7 @@ class _Rule:
         return 0 if is_plain else _MATCH + self.glob.weight
 
     def leads_through(self, nfc_path: str) -> bool:
-        """Whether a path, in composed form, is a folder above something that the rule allows."""
+        """Whether an NFC path is an ancestor of a path that the rule allows."""
         if not self.flags or self.glob.is_negated:
             return False
         return nfc_path == ROOT or self.prefix.startswith(f"{nfc_path}/")
@@ -305,7 +305,7 @@ class Access:
         return all(op in rules.flags(path) for rules in self.layers)
 
     def may_write_somewhere(self) -> bool:
-        """Whether there may be a path where something can be made or changed."""
+        """Whether the caller may be able to create or update any path."""
         ops = {Op.CREATE, Op.UPDATE}
         return not self.is_nobody and all(
             any(ops & rule.flags for rule in rules.rules) for rules in self.layers
@@ -331,7 +331,7 @@ class Access:
         return [path for path in sorted(found) if not any(_is_below(path, o) for o in found)]
 
     def may_near(self, folder: TreePath, *ops: Op) -> bool:
-        """Whether there may be a path in a folder, or one above, where an operation is allowed."""
+        """Whether an operation may be allowed inside a folder or at one of its ancestors."""
         bounds = (TreePath(one) for op in ops for one in self.bounds(op))
         return any(is_inside(folder, one) or is_inside(one, folder) for one in bounds)
 

@@ -79,7 +79,7 @@ def digest(text: str) -> bytes:
 
 
 def secret_of(text: str) -> bytes:
-    """Return 32 bytes that only the holder of the key ``text`` can compute; never stored."""
+    """Derive 32 bytes that only the key's holder can compute. They are never stored."""
     return blake3(text.encode(), derive_key_context=_HOLDER_CONTEXT).digest()
 
 

@@ -55,7 +55,7 @@ class Exchange:
         ``is_host`` is true if this side created the code. ``random`` returns the given number of
         random bytes.
         """
-        # Imported here: it computes tables for 170 ms, and is needed for codes alone.
+        # Imported late, because it computes tables for 170 ms and only codes need it.
         from spake2 import SPAKE2_A, SPAKE2_B  # type: ignore[import-untyped]  # noqa: PLC0415
 
         side = SPAKE2_B if is_host else SPAKE2_A

@@ -34,10 +34,10 @@ _DAY_MINUTES = 1440
 
 
 def inherit(record: KeyRecord, parent_key: KeyRecord | None) -> KeyRecord:
-    """Return the record of a new key, within the limits of the key it is made with.
+    """Return the record of a new key, restricted to the limits of its parent key.
 
     ``parent_key`` is None for root without a key. Raises `DeniedError` if the new key would
-    inherit more than `MAX_BOUNDS` lists of rules.
+    inherit more than `MAX_BOUNDS` rule lists.
     """
     if parent_key is None:
         return record

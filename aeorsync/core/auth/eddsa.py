@@ -1,7 +1,7 @@
-"""Signs and checks JSON web tokens: PyJWT handles their form, PyNaCl the Ed25519 signatures.
+"""Signs and verifies JSON web tokens, with PyJWT for the format and PyNaCl for Ed25519.
 
-Imported only where a token is signed or checked, because PyJWT takes long to load: it imports
-`cryptography` wherever that is installed, although nothing here uses it.
+Import this module only where a token is signed or verified. PyJWT is slow to load, because it
+imports `cryptography` if that is installed, although this module does not use it.
 """
 
 from typing import Final, NoReturn
@@ -16,7 +16,7 @@ ALGORITHM: Final = "EdDSA"
 
 
 class _Ed25519(Algorithm):
-    """Signs with a private key as libsodium has it (64 bytes), checks with a public one (32)."""
+    """Signs with a 64-byte libsodium private key, and verifies with a 32-byte public key."""
 
     def prepare_key(self, key: bytes) -> bytes:
         return key
@@ -51,7 +51,7 @@ def sign(payload: bytes, private_key: bytes) -> str:
 
 
 def check(token: str, public_key: bytes) -> bytes:
-    """Return the payload of a token; ValueError if this key and algorithm did not sign it."""
+    """Verify a token and return its payload. Raises `ValueError` on a bad signature."""
     try:
         payload: bytes = _JWS.decode(token, public_key, [ALGORITHM])
     except PyJWTError as error:

@@ -54,7 +54,7 @@ class SigningKey:
 
     @classmethod
     def from_text(cls, text: str) -> "SigningKey":
-        """Return the key whose seed ``text`` spells in standard base64."""
+        """Parse a key from its seed in standard base64."""
         try:
             seed = base64.b64decode(text.strip(), validate=True)
         except ValueError as error:
@@ -63,7 +63,7 @@ class SigningKey:
 
     @classmethod
     def from_file(cls, text: str) -> "SigningKey":
-        """Return the key in a file: a line for `from_text`, and perhaps its fingerprint."""
+        """Parse a key file: a line for `from_text`, optionally followed by a fingerprint."""
         seed, _, rest = text.strip().partition("\n")
         key = cls.from_text(seed)
         if rest.strip() and rest.split() != ["check", key.fingerprint]:
@@ -92,7 +92,10 @@ class SigningKey:
         return eddsa.sign(msgspec.json.encode(claims), self._private)
 
     def open(self, token: str) -> "Claims":
-        """Return the claims of a token that this key signed, or ValueError; no time is checked."""
+        """Verify a token's signature and return its claims, without checking expiry.
+
+        Raises `ValueError` if this key did not sign the token.
+        """
         from aeorsync.core.auth import eddsa  # noqa: PLC0415
 
         return _decode(eddsa.check(token, self._public))

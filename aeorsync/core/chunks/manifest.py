@@ -46,14 +46,15 @@ ReadChunk: TypeAlias = Callable[[bytes], bytes]
 class ReferenceList:
     """Builds the reference list of one file in bounded memory.
 
-    Pieces are handed to ``store`` as soon as it is certain that the list needs them, so a short
-    list stores nothing and a long one holds one open piece a level.
+    A piece is passed to ``store`` once the list is certain to need it. A short list therefore
+    stores nothing, and a long list holds one unfinished piece per level.
     """
 
     def __init__(self, store: Callable[[bytes, bytes], None]) -> None:
         """Make an empty list. ``store`` takes the id and the bytes of a finished piece."""
         self._store = store
-        # For each level the references of its open piece; the last level is short, and has all.
+        # The references of each level's unfinished piece. The top level is short and holds all of
+        # its references.
         self._levels: list[list[tuple[bytes, int]]] = [[]]
 
     def add(self, chunk: bytes, size: int) -> None:
@@ -147,7 +148,7 @@ def _descend(
 
 
 def check_piece(body: bytes, size: int) -> bytes:
-    """Return ``body``; CorruptError unless it is a piece of exactly ``size`` file bytes."""
+    """Return ``body``, or raise `CorruptError` unless it covers exactly ``size`` bytes."""
     if not body or len(body) % REF_SIZE or len(body) > _PIECE_MAX * REF_SIZE:
         raise CorruptError("a manifest piece is torn or too long")
     if sum(below for _, below in check_references(body)) != size:

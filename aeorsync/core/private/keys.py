@@ -48,7 +48,7 @@ _FOLDERS: Final = 4096
 
 
 def padded(size: int) -> int:
-    """Return the length of a body of so many bytes: Padmé, from 256 on."""
+    """Return the padded length of a body, using Padmé with a minimum of 256 bytes."""
     size = max(size, 256)
     power = size.bit_length() - 1
     mask = (1 << (power - power.bit_length())) - 1
@@ -61,9 +61,10 @@ def piece_size(head: Buffer) -> int:
 
 
 class FolderKey(Chunking):
-    """All keys of one folder; as a `Chunking` it makes pieces of files. Safe from any thread.
+    """The derived keys of one private folder. Thread-safe.
 
-    Paths are relative to the folder, ``a/b``; the folder itself is the empty text.
+    As a `Chunking`, it splits files into encrypted pieces. Paths are relative to the folder, such
+    as ``a/b``. The path of the folder itself is the empty string.
     """
 
     longest = MAX_PLAIN
@@ -119,7 +120,7 @@ class FolderKey(Chunking):
         """Return the part of a file in a piece, or raise `ForgedError`."""
         return self.decrypt("data", chunk)
 
-    # Cuts
+    # Chunk boundaries
 
     def lengths(self, data: Buffer) -> Iterator[int]:
         """Yield the lengths of the parts, which reveal nothing without the key."""

@@ -25,7 +25,7 @@ from aeorsync.errors import UNREADABLE, ForgedError
 History: TypeAlias = dict[int, int]
 """Maps a writer id to an edit number."""
 Deletions: TypeAlias = dict[bytes, History]
-"""What was deleted, by `FolderKey.path_id`."""
+"""Maps the `FolderKey.path_id` of each deleted path to the deleted history."""
 STATELESS_WRITER: Final = 0
 """The writer id shared by commands and programs that keep no state between runs."""
 MAX_INITIAL_WRITER: Final = 1024
@@ -55,7 +55,7 @@ class Seal(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def history(self) -> History:
-        """What this version was made from, and the version itself."""
+        """The edits that this version derives from, including its own."""
         return dict(self.edits)
 
 
@@ -158,7 +158,7 @@ class Marked(NamedTuple):
 
     @classmethod
     def parse(cls, marked: str) -> "Marked":
-        """Read what `str` made; a text without a mark has no history."""
+        """Parse the output of `str`. A text without a mark has no history."""
         text, mark, rest = marked.rpartition(_MARK)
         if not mark:
             return cls(marked, {})

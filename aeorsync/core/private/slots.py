@@ -1,11 +1,11 @@
-"""Slots: each holds the key of a private folder for one passphrase.
+"""Key slots, each of which wraps a private folder's key for one passphrase.
 
     check ‖ wrap = argon2id(passphrase in NFC, salt and costs of `Kdf`)
     box          = XChaCha20-Poly1305(wrap, a random nonce, folder key)
 
-All slots of a folder share salt and costs, so one run of argon2id tries them all. ``check`` is
-compared first: without it a node could make a box that several passphrases open, and watch which
-of them do.
+All slots of a folder share the salt and costs, so one run of argon2id tries them all. ``check`` is
+compared first. Without it, a node could craft a box that several passphrases open, and observe
+which of them succeed.
 """
 
 import base64

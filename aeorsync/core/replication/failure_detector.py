@@ -75,7 +75,8 @@ class FailureDetector:
         if due_s != self._due_s:
             self._pauses.clear()
         else:
-            # Heartbeats also arrive early, with news. That does not make later ones due earlier.
+            # Heartbeats that carry changes arrive early, but that does not make later heartbeats
+            # due sooner.
             self._pauses.append(min(max(now - self._heard, due_s), self._limit_s))
         self._heard, self._due_s = now, due_s
         self.heard_at = now

@@ -1,4 +1,4 @@
-"""Defines a tree node with its encoding and references, and looks up runs of keys in nodes."""
+"""Defines tree nodes, their encoding and child references, and a caching key finder."""
 
 from bisect import bisect_left
 from collections.abc import Callable
@@ -46,12 +46,12 @@ def decode_node(body: bytes) -> Node:
 
 
 EMPTY = node_id(encode_node(Node(0, [], [])))
-"""Root of the tree with nothing in it. Every reader knows it; no store keeps it."""
+"""The root id of the empty tree. It is a known constant, so no store contains it."""
 EMPTY_NODE = Node(0, [], [])
 
 
 def child_ref(name: bytes, count: int) -> bytes:
-    """Return the reference to a child with so many leaf items below it."""
+    """Return the reference to a child that has ``count`` leaf items below it."""
     return name + count.to_bytes(8)
 
 

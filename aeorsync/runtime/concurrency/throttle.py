@@ -30,7 +30,7 @@ class Throttle:
         self._bucket.change(rate, _now())
 
     async def pay(self, size: int, timer: asyncio.Timeout | None = None) -> None:
-        """Wait as long as ``size`` bytes take at this rate; call this after they have passed.
+        """Wait until ``size`` bytes are paid for. Call this after transferring them.
 
         ``timer`` is a deadline for the peer, which is extended by the time waited here.
         """

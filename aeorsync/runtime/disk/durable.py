@@ -41,9 +41,9 @@ def sync_whole(descriptor: int) -> None:
 
 
 def start_writing(descriptor: int, start: int, size: int) -> None:
-    """Make the system begin to write a part of an open file; guarantees nothing.
+    """Ask the kernel to start writing a range of an open file, without any guarantee.
 
-    The disk then writes while more data is coming, and `sync_file` has less to wait for. This call
+    The disk then writes while more data arrives, so `sync_file` has less to wait for. This call
     does not wait for the disk, so write errors are still reported by `sync_file`. It does nothing
     on systems without such a call.
     """
@@ -111,9 +111,9 @@ def syncfs_reports_errors() -> bool:
 
 
 def append(descriptor: int, data: bytes | bytearray | memoryview) -> None:
-    """Write all of ``data`` to an open file, at its end or current position; visible only.
+    """Write all of ``data`` at the file's end or current position. Visible, not durable.
 
-    A crash may leave any part of it.
+    After a crash, any part of the data may remain.
     """
     rest = memoryview(data).cast("B")
     while rest:
