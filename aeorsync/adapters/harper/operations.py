@@ -71,7 +71,7 @@ _DIRECTION_BY_FLAGS: Final = {
     (True, False): Direction.PULL,
     (False, True): Direction.PUSH,
 }
-_NAMES: Final = {way: flags for flags, way in _DIRECTION_BY_FLAGS.items()}
+_NAMES: Final = {direction: flags for flags, direction in _DIRECTION_BY_FLAGS.items()}
 _WILD: Final = frozenset("*?[]{}!\\/")
 _BELOW: Final = "/**"
 routes = Routes()
@@ -140,13 +140,13 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
         parse_start(order.start_time, node.wall.now_ms())
     known = await find_node(call, name)
     await _check_shard(call, order, known)
-    place = order.url or order.hostname  # a known node may be given by name instead
+    location = order.url or order.hostname  # a known node may be given by name instead
     # A node identifies itself only if it belongs to this cluster.
     if order.authorization is not None and (
-        known is None or await node.member.identify(_address(call, place)) != known
+        known is None or await node.member.identify(_address(call, location)) != known
     ):
         request = JoiningRequest(
-            address=_address(call, place),
+            address=_address(call, location),
             key=_key(order.authorization),
             verify_tls=order.verify_tls,
             start_time=UNSET if order.start_time is None else order.start_time,
@@ -162,10 +162,10 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
     else:
         if link_to(node, known) is None:
             fact = (await bridge.run(node.member.roster.facts.all)).get(known)
-            told = fact.addresses[0] if fact is not None and fact.addresses else None
+            advertised = fact.addresses[0] if fact is not None and fact.addresses else None
             # Set the options now, because the connection is kept even if the node does not
             # respond.
-            await node.member.add_peer(told or _address(call, place), terms, known)
+            await node.member.add_peer(advertised or _address(call, location), terms, known)
         node_id = (await node.member.change_peer_on_both_ends(known, terms)).node_id
     if revoked:
         await bridge.run(node.member.roster.revocations.add, revoked, call.intent)
@@ -227,14 +227,14 @@ def _connection(
     sums: Mapping[tuple[int, str], CycleSums],
     written: Mapping[int, int],
 ) -> ClusterConnection:
-    shown = to_subscriptions(peer.sync_paths, peer.direction)
-    sent, received = (sums.get((peer.node_id, way), CycleSums()) for way in ("push", "pull"))
+    subscriptions = to_subscriptions(peer.sync_paths, peer.direction)
+    sent, received = (sums.get((peer.node_id, direction), CycleSums()) for direction in ("push", "pull"))
     return ClusterConnection(
-        replicateByDefault=shown is None,
+        replicateByDefault=subscriptions is None,
         replicates=peer.enabled,
         url=peer.address,
         name=peer.called,
-        subscriptions=shown,
+        subscriptions=subscriptions,
         database_sockets=[
             DatabaseSocket(
                 database=database,
@@ -246,14 +246,14 @@ def _connection(
                 lastReceivedLocalTime=_time(received.last_at),
                 lastSendTime=_time(sent.last_at),
             )
-            for database in _databases(shown)
+            for database in _databases(subscriptions)
         ],
     )
 
 
-def _databases(shown: list[Subscription] | None) -> list[str]:
+def _databases(subscriptions: list[Subscription] | None) -> list[str]:
     """Return the distinct top-level folders that are synced."""
-    return [*dict.fromkeys(one.database or "*" for one in shown or (Subscription(),))]
+    return [*dict.fromkeys(one.database or "*" for one in subscriptions or (Subscription(),))]
 
 
 def _last_written(repository: Repository) -> dict[int, int]:
@@ -431,19 +431,19 @@ def to_terms(subscriptions: Sequence[Subscription] | None) -> PeerTerms:
     """
     if subscriptions is None:
         return PeerTerms(sync_paths=None, excludes=None, direction=Direction.BOTH.value)
-    ways = {_DIRECTION_BY_FLAGS.get((one.subscribe, one.publish)) for one in subscriptions}
-    if not ways or None in ways:
+    directions = {_DIRECTION_BY_FLAGS.get((one.subscribe, one.publish)) for one in subscriptions}
+    if not directions or None in directions:
         raise BadRequestError(
             "each subscription needs subscribe, publish or both; leave subscriptions out for"
             " everything; nothing was changed"
         )
-    if len(ways) > 1:
+    if len(directions) > 1:
         raise BadRequestError(
             "all subscriptions to one node must have the same subscribe and publish; nothing was"
             " changed"
         )
-    way = ways.pop() or Direction.BOTH
-    return PeerTerms(sync_paths=[*map(_glob, subscriptions)], direction=way.value)
+    direction = directions.pop() or Direction.BOTH
+    return PeerTerms(sync_paths=[*map(_glob, subscriptions)], direction=direction.value)
 
 
 def to_subscriptions(
