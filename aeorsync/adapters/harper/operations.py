@@ -71,7 +71,7 @@ _DIRECTION_BY_FLAGS: Final = {
     (True, False): Direction.PULL,
     (False, True): Direction.PUSH,
 }
-_NAMES: Final = {direction: flags for flags, direction in _DIRECTION_BY_FLAGS.items()}
+_FLAGS_BY_DIRECTION: Final = {direction: flags for flags, direction in _DIRECTION_BY_FLAGS.items()}
 _WILD: Final = frozenset("*?[]{}!\\/")
 _BELOW: Final = "/**"
 routes = Routes()
@@ -450,7 +450,7 @@ def to_subscriptions(
     sync_paths: Sequence[str] | None, direction: Direction
 ) -> list[Subscription] | None:
     """Convert a peer connection to subscriptions. None means everything, in both directions."""
-    subscribe, publish = _NAMES[direction]
+    subscribe, publish = _FLAGS_BY_DIRECTION[direction]
     if sync_paths is None:
         if direction is Direction.BOTH:
             return None
