@@ -339,7 +339,7 @@ def _route(call: Call, address: str) -> AnyRoute:
 
 # The endpoint
 
-_WORK: Final[dict[type[msgspec.Struct], Work]] = {
+_HANDLERS: Final[dict[type[msgspec.Struct], Work]] = {
     bodies.AddNode: add_node,
     bodies.SetNode: add_node,
     bodies.UpdateNode: update_node,
@@ -350,7 +350,7 @@ _WORK: Final[dict[type[msgspec.Struct], Work]] = {
     GetRoutes: get_routes,
     DeleteRoutes: delete_routes,
 }
-_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _WORK}
+_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _HANDLERS}
 
 
 class _Named(msgspec.Struct, frozen=True):
@@ -373,7 +373,7 @@ async def operate(call: Call) -> Json[object]:
     if name not in _SHAPES:
         raise BadRequestError(unknown_name_message("operation", name, _SHAPES))
     shape = _SHAPES[name]
-    return json_response(await _WORK[shape](call, call.parse(data, shape)))
+    return json_response(await _HANDLERS[shape](call, call.parse(data, shape)))
 
 
 # Names of nodes
