@@ -350,7 +350,7 @@ _HANDLERS: Final[dict[type[msgspec.Struct], Work]] = {
     GetRoutes: get_routes,
     DeleteRoutes: delete_routes,
 }
-_SHAPES: Final = {str(shape.__struct_config__.tag): shape for shape in _HANDLERS}
+_BODY_TYPES: Final = {str(shape.__struct_config__.tag): shape for shape in _HANDLERS}
 
 
 class _Named(msgspec.Struct, frozen=True):
@@ -370,9 +370,9 @@ async def operate(call: Call) -> Json[object]:
     """Run a Harper clustering operation."""
     data = await call.bytes(_MAX_BODY)
     name = str(call.parse(data, _Named).operation)
-    if name not in _SHAPES:
-        raise BadRequestError(unknown_name_message("operation", name, _SHAPES))
-    shape = _SHAPES[name]
+    if name not in _BODY_TYPES:
+        raise BadRequestError(unknown_name_message("operation", name, _BODY_TYPES))
+    shape = _BODY_TYPES[name]
     return json_response(await _HANDLERS[shape](call, call.parse(data, shape)))
 
 
