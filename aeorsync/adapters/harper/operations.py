@@ -353,7 +353,7 @@ _HANDLERS: Final[dict[type[msgspec.Struct], Work]] = {
 _BODY_TYPES: Final = {str(shape.__struct_config__.tag): shape for shape in _HANDLERS}
 
 
-class _Named(msgspec.Struct, frozen=True):
+class _OperationName(msgspec.Struct, frozen=True):
     """The field that all request bodies have."""
 
     operation: object = ""
@@ -369,7 +369,7 @@ class _Named(msgspec.Struct, frozen=True):
 async def operate(call: Call) -> Json[object]:
     """Run a Harper clustering operation."""
     data = await call.bytes(_MAX_BODY)
-    name = str(call.parse(data, _Named).operation)
+    name = str(call.parse(data, _OperationName).operation)
     if name not in _BODY_TYPES:
         raise BadRequestError(unknown_name_message("operation", name, _BODY_TYPES))
     shape = _BODY_TYPES[name]
