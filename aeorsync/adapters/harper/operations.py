@@ -65,7 +65,7 @@ _MAX_BODY: Final = 1 << 20
 _RECENT_CHANGES: Final = 1000
 """The number of recent changes searched for each node's latest change."""
 _PORTS: Final = {"http": 80, "https": 443}
-_SOCKETS: Final = {"http": "ws", "https": "wss"}
+_WEBSOCKET_SCHEMES: Final = {"http": "ws", "https": "wss"}
 _DIRECTION_BY_FLAGS: Final = {
     (True, True): Direction.BOTH,
     (True, False): Direction.PULL,
@@ -334,7 +334,7 @@ def _route(call: Call, address: str) -> AnyRoute:
     if parts.scheme == scheme_of(call):
         return Route(parts.hostname or "", port)
     host = parts.netloc.removesuffix(f":{parts.port}")
-    return f"{_SOCKETS[parts.scheme]}://{host}:{port}"
+    return f"{_WEBSOCKET_SCHEMES[parts.scheme]}://{host}:{port}"
 
 
 # The endpoint
