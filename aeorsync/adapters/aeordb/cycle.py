@@ -223,18 +223,18 @@ async def _apply_unreported_deletions(
 async def observe(context: AeordbContext, progress: PullProgress) -> tuple[AeordbDiff, bool]:
     """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
-    response = _check(context, await context.remote.diff(progress.cursor, current))
+    response = _validate_response(context, await context.remote.diff(progress.cursor, current))
     if progress.cursor is not None:
         if not await _is_listing(context, progress, response, current):
             return response, False
-        response = _check(context, await context.remote.diff(None, current))
+        response = _validate_response(context, await context.remote.diff(None, current))
     if progress.listing and not await bridge.run(_lists_known_path, context, response):
         _log.warning("peer has lost its data; sending it again", peer=context.link.address)
         await bridge.run(context.book.reset_peer, context.link.id)
     return response, True
 
 
-def _check(context: AeordbContext, response: AeordbDiff) -> AeordbDiff:
+def _validate_response(context: AeordbContext, response: AeordbDiff) -> AeordbDiff:
     root = response.root_hash
     if len(root) > _MAX_ROOT or not root.isascii() or not root.isalnum():
         raise BadRequestError(f"{context.link.address} sent a root that is none")
