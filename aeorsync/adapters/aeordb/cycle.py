@@ -472,7 +472,7 @@ async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
             del lost[name]
         part.chunks += len(good)
     if lost:
-        _drop(part, lambda _, file: next((lost[x] for x in file.ids if x in lost), None))
+        _reject_changes(part, lambda _, file: next((lost[x] for x in file.ids if x in lost), None))
 
 
 def _hash_files(context: AeordbContext, part: AeordbBatch) -> None:
@@ -530,7 +530,7 @@ def _drop_oversized(
         spare -= need
         return None
 
-    _drop(part, why)
+    _reject_changes(part, why)
 
 
 def _is_valid_chunk(name: bytes, data: bytes) -> bool:
@@ -542,7 +542,7 @@ def _store(repository: Repository, chunks: dict[bytes, bytes]) -> None:
         repository.receive([pack(name, data) for name, data in chunks.items()])
 
 
-def _drop(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:
+def _reject_changes(part: AeordbBatch, why: Callable[[ReportedState, _File], str | None]) -> None:
     kept: list[ReportedState] = []
     for finding in part.new_changes:
         file = part.ids.get(to_key(finding.path))

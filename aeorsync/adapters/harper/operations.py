@@ -228,7 +228,9 @@ def _connection(
     written: Mapping[int, int],
 ) -> ClusterConnection:
     subscriptions = to_subscriptions(peer.sync_paths, peer.direction)
-    sent, received = (sums.get((peer.node_id, direction), CycleSums()) for direction in ("push", "pull"))
+    sent, received = (
+        sums.get((peer.node_id, direction), CycleSums()) for direction in ("push", "pull")
+    )
     return ClusterConnection(
         replicateByDefault=subscriptions is None,
         replicates=peer.enabled,
