@@ -117,14 +117,14 @@ class SyncPass:
         pair, scan_scope, context = self._pair, self._scan_scope, self._context
         collector = ChangeCollector(pair, scan_scope, context)
         changes = await collector.run()
-        if changes is None:
+        if changes is None:  # the ignore rules or exclusions changed, so the scan is incomplete
             context.remaining.needs_full_pass = True
             return
         verified = await verify_changes(pair, scan_scope, context, changes, collector.scan)
         planned = await bridge.run(build_plan, pair, scan_scope, context, changes, verified)
         await self._report_problems(changes, planned)
         plan = planned.plan
-        if plan.remote_deletes:
+        if plan.remote_deletes:  # hash new files, so the guard does not count moves as deletions
             await bridge.run(read_moved, pair.root, plan)
         is_dry = self._options.dry_run
         if (
@@ -194,6 +194,7 @@ class SyncPass:
         context.report_problems(plan.problems)
         context.conflict_updates.update(plan.conflict_updates)
         await bridge.run(self._record_equal, plan)
+        # A directory can be deleted only after the conflict copies in it, so those steps run last.
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.downloads or first.local_deletes:
             await pull(context, first, self._pair.clock)
@@ -245,7 +246,7 @@ class SyncPass:
             if part.path in skipped:
                 ledger.end_part(part.path)
                 temps.append(local.join(local.parent(part.path), part.temp))
-        ours = temp_names.TempName(pair.root.tag, "s")
+        ours = temp_names.TempName(pair.root.tag, "s")  # staged downloads, never user files
         staged = [path for path in temps if temp_names.parse(local.name(path)) == ours]
         if staged:
             clean_temp_files(pair.root, ledger, staged, pair.clock)

@@ -63,7 +63,10 @@ _SEEN: Final = Note("exposed keys", "position", packed(_Position))
 
 
 class ExposedKeys:
-    """Tracks the exposed keys on one node. Blocking; only one thread at a time may call `step`."""
+    """Scans a node's stored files for cluster keys that were uploaded by mistake.
+
+    Blocking. Only one thread at a time may use it.
+    """
 
     def __init__(self, repository: PlainRepository, accounts: Accounts, key: SigningKey) -> None:
         self._repository = repository
