@@ -270,7 +270,7 @@ class _PageFiller:
     def note(self, now_ms: int) -> int:
         """Record the states that the page sends, and return the response number."""
         self._book.clear_pending(self._link, self._in_sync)
-        return self._book.give(self._link, self._sent, now_ms)
+        return self._book.record_sent_states(self._link, self._sent, now_ms)
 
     def _state(self, key: bytes, entry: Entry | None, had: KnownState | None) -> KnownState | None:
         """Return a path's local state in AeorDB's form, or None if the peer already has it."""
