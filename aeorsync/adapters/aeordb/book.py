@@ -165,7 +165,7 @@ class AeordbPeerBook:
     def unlisted(self, link: int, listing: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys past ``after`` that are missing from a full listing."""
         sql = "SELECT key FROM had WHERE link = ? AND key > ? AND listing < ? ORDER BY key LIMIT ?"
-        return [bytes(row[0]) for row in self._all(sql, link, after, listing, limit)]
+        return [bytes(row[0]) for row in self._fetch_all(sql, link, after, listing, limit)]
 
     def see(self, link: int, seen: Mapping[bytes, KnownState | None], listing: int) -> None:
         """Record the peer's current states, and delete the sent states that they supersede.
@@ -207,7 +207,7 @@ class AeordbPeerBook:
         )
         found = {}
         for key in keys:
-            rows = self._all(sql, link, key)
+            rows = self._fetch_all(sql, link, key)
             if rows:
                 found[key] = [_to_sent_state(row) for row in rows]
         return found
@@ -260,12 +260,12 @@ class AeordbPeerBook:
             "SELECT DISTINCT key FROM given WHERE link = ? AND turn <= ? AND doubt = 0"
             " AND key > ? ORDER BY key LIMIT ?"
         )
-        return [bytes(row[0]) for row in self._all(sql, link, turn, after, limit)]
+        return [bytes(row[0]) for row in self._fetch_all(sql, link, turn, after, limit)]
 
     def pending_keys(self, link: int, after: bytes, limit: int) -> list[bytes]:
         """Return the sorted keys of all sent states that the peer has not reported back."""
         sql = "SELECT DISTINCT key FROM given WHERE link = ? AND key > ? ORDER BY key LIMIT ?"
-        return [bytes(row[0]) for row in self._all(sql, link, after, limit)]
+        return [bytes(row[0]) for row in self._fetch_all(sql, link, after, limit)]
 
     def clear_pending(self, link: int, keys: Iterable[bytes]) -> None:
         """Delete the sent states of paths that are now in sync with the peer."""
@@ -297,10 +297,10 @@ class AeordbPeerBook:
             )
 
     def _one(self, sql: str, *values: object) -> tuple[Any, ...] | None:
-        rows = self._all(sql, *values)
+        rows = self._fetch_all(sql, *values)
         return rows[0] if rows else None
 
-    def _all(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
+    def _fetch_all(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
         with self._lock:
             return self._base.execute(sql, values).fetchall()
 
