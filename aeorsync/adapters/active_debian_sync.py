@@ -319,13 +319,13 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
 async def list_nodes(call: Call) -> Json[ClusterNodes]:
     """List the peer connections, sorted by name."""
     sums = await bridge.run(call.node.sync_stats.history.sums)
-    found = [_node(peer, sums) for peer in await peer_states(call.node)]
+    found = [_to_cluster_node(peer, sums) for peer in await peer_states(call.node)]
     return json_response(
         ClusterNodes(sorted(found, key=lambda one: (one.name.casefold(), one.id)))
     )
 
 
-def _node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:
+def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums]) -> ClusterNode:
     url, status = urlsplit(peer.address), _status(peer)
     problem = peer.sync_status.last_error if peer.state == "active" else peer.reason
     pushed = sums.get((peer.node_id, "push"), _NO_SUMS)
