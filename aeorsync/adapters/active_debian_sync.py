@@ -452,10 +452,10 @@ async def show_history(call: Call) -> Json[ClusterEvents]:
         status=query.choice("status", (*STATUSES, ""), "") or None,
         limit=min(query.integer("limit", 1, _ROWS) or _ROWS, MAX_LIMIT),
     )
-    return json_response(ClusterEvents([_event(row, names) for row in rows]))
+    return json_response(ClusterEvents([_to_cluster_event(row, names) for row in rows]))
 
 
-def _event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
+def _to_cluster_event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
     took = row.duration_ms
     return ClusterEvent(
         id=row.id,
