@@ -343,8 +343,8 @@ def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums])
         total_pulls=pulled.cycles,
         bytes_pushed=pushed.bytes,
         bytes_pulled=pulled.bytes,
-        created_at=_moment(peer.added_at),
-        updated_at=_moment(peer.since),
+        created_at=_to_datetime(peer.added_at),
+        updated_at=_to_datetime(peer.since),
     )
 
 
@@ -462,8 +462,8 @@ def _to_cluster_event(row: CycleRow, names: Mapping[int, str]) -> ClusterEvent:
         node_id=row.peer,
         node_name=names.get(row.peer, str(row.peer)),
         direction=row.direction,
-        start_time=_moment(row.started_at),
-        end_time=None if took is None else _moment(row.started_at + took),
+        start_time=_to_datetime(row.started_at),
+        end_time=None if took is None else _to_datetime(row.started_at + took),
         duration_ms=took,
         bytes_transferred=row.bytes,
         files_transferred=row.files,
@@ -491,9 +491,9 @@ async def _requested_peer_id(node: Node, name: str) -> int | None:
     return known
 
 
-def _moment(at_ms: int) -> datetime:
+def _to_datetime(at_ms: int) -> datetime:
     return datetime.fromtimestamp(at_ms / 1000, UTC)
 
 
 def _time(at_ms: int | None) -> datetime | None:
-    return _moment(at_ms) if at_ms else None
+    return _to_datetime(at_ms) if at_ms else None
