@@ -289,8 +289,8 @@ def _replication(node: Node, peers: list[PeerState]) -> Replication:
         files_done=it.files_done,
         bytes_total=it.bytes_total,
         bytes_done=it.bytes_done,
-        start_time=_time(it.started_at),
-        estimated_end=_time(end),
+        start_time=_optional_datetime(it.started_at),
+        estimated_end=_optional_datetime(end),
     )
 
 
@@ -307,7 +307,7 @@ async def show_stats(call: Call) -> Json[ClusterStats]:
         total_replications=sum(one.cycles for one in sums),
         total_bytes_synced=size,
         total_files_synced=sum(one.files for one in sums),
-        last_replication=_time(max((one.last_at for one in sums), default=None)),
+        last_replication=_optional_datetime(max((one.last_at for one in sums), default=None)),
         active_replications=sum(peer.progress is not None for peer in peers),
         average_bandwidth=speed,
         average_bandwidth_str=f"{speed / 1e6:.2f} MB/s",
@@ -336,7 +336,7 @@ def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums])
         address=url.hostname or "",
         port=url.port or _PORTS.get(url.scheme, PORT),
         enabled=peer.enabled,
-        last_seen=_time(peer.last_sync_at),
+        last_seen=_optional_datetime(peer.last_sync_at),
         status=status,
         last_error=None if status in {"online", "syncing"} else problem,
         total_pushes=pushed.cycles,
@@ -495,5 +495,5 @@ def _to_datetime(at_ms: int) -> datetime:
     return datetime.fromtimestamp(at_ms / 1000, UTC)
 
 
-def _time(at_ms: int | None) -> datetime | None:
+def _optional_datetime(at_ms: int | None) -> datetime | None:
     return _to_datetime(at_ms) if at_ms else None
