@@ -133,7 +133,7 @@ async def run_aeordb_cycle(context: AeordbContext) -> Report:
     progress = await bridge.run(_load_progress, context)
     # Read before the request, so that the response reflects everything acknowledged so far.
     context.acked = await bridge.run(context.book.acked, context.link.id)
-    response, is_listing = await observe(context, progress)
+    response, is_listing = await request_changes(context, progress)
     if is_listing:
         progress = msgspec.structs.replace(progress, listing=progress.listing + 1)
         # The number is stored before the listing starts and is never reused, because an
@@ -220,7 +220,7 @@ async def _apply_unreported_deletions(
 # Observe
 
 
-async def observe(context: AeordbContext, progress: PullProgress) -> tuple[AeordbDiff, bool]:
+async def request_changes(context: AeordbContext, progress: PullProgress) -> tuple[AeordbDiff, bool]:
     """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
     response = _validate_response(context, await context.remote.diff(progress.cursor, current))
