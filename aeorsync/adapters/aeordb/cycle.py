@@ -166,7 +166,7 @@ async def _apply_batch(
     report: Report,
 ) -> Report:
     part = await bridge.run(make_batch, context, group, wanted)
-    await _fetch(context, part)
+    await _fetch_missing_chunks(context, part)
     await bridge.run(_hash_files, context, part)
     await _adopt_all(context, part)
     await bridge.run(_record_states, context, part.seen, progress)
@@ -451,7 +451,7 @@ def _local_states(
 # Fetch, hash, adopt
 
 
-async def _fetch(context: AeordbContext, part: AeordbBatch) -> None:
+async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> None:
     """Fetch the missing chunks of a batch. Changes with unavailable chunks become problems."""
     lost: dict[bytes, str] = {}
     sizes = {name: _estimated_chunk_size(file) for file in part.ids.values() for name in file.ids}
