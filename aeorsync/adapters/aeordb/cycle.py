@@ -458,7 +458,7 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
     missing = await bridge.run(context.repository.store.touch, sizes)
     await bridge.run(_drop_oversized, context.repository, part, sizes, missing)
     missing.intersection_update(
-        name for finding in part.new_changes for name in _ids(part, finding)
+        name for finding in part.new_changes for name in _chunk_ids(part, finding)
     )
     wanted = ((name, size) for name, size in sizes.items() if name in missing)
     for batch in batches(wanted, BATCH_BYTES, BATCH_IDS):
@@ -511,7 +511,7 @@ async def _adopt_all(context: AeordbContext, part: AeordbBatch) -> None:
         part.conflicts += adopted.conflict
 
 
-def _ids(part: AeordbBatch, finding: ReportedState) -> Sequence[bytes]:
+def _chunk_ids(part: AeordbBatch, finding: ReportedState) -> Sequence[bytes]:
     file = part.ids.get(to_key(finding.path))
     return () if file is None else file.ids
 
