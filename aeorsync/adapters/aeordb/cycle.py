@@ -467,7 +467,7 @@ async def _fetch_missing_chunks(context: AeordbContext, part: AeordbBatch) -> No
         good = {name: data for name, data in chunks.items() if _is_valid_chunk(name, data)}
         for name in chunks.keys() - good.keys():
             lost[name] = f"chunk {name.hex()} does not match its name"
-        await bridge.run(_store, context.repository, good)
+        await bridge.run(_store_chunks, context.repository, good)
         for name in good:
             del lost[name]
         part.chunks += len(good)
@@ -537,7 +537,7 @@ def _is_valid_chunk(name: bytes, data: bytes) -> bool:
     return len(data) <= MAX_CHUNK and chunk_id(data) == name
 
 
-def _store(repository: Repository, chunks: dict[bytes, bytes]) -> None:
+def _store_chunks(repository: Repository, chunks: dict[bytes, bytes]) -> None:
     if chunks:
         repository.receive([pack(name, data) for name, data in chunks.items()])
 
