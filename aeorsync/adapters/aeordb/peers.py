@@ -37,7 +37,7 @@ import msgspec
 from aeorsync.adapters.aeordb.adopt import mark_of
 from aeorsync.adapters.aeordb.book import AeordbPeerBook, refuse_shared
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
-from aeorsync.adapters.aeordb.remote import AeordbPeer, greet
+from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
 from aeorsync.adapters.aeordb.states import (
     GONE,
     PRIVATE,
@@ -87,7 +87,7 @@ class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
     def __init__(self, link: Link, peer: AeordbPeer, book: AeordbPeerBook) -> None:
-        """Start a session with a peer identified by `greet`. ``book`` holds its stored states."""
+        """Start a session with a peer identified by `identify_peer`. ``book`` holds its stored states."""
         self._link = link
         self._peer = peer
         self._book = book
@@ -159,7 +159,7 @@ class AeordbPeers:
         """
         if link.context.absence is not None:
             await link.context.absence.require_may_sync()
-        link.versionless = peer = await greet(remote)
+        link.versionless = peer = await identify_peer(remote)
         refuse_shared(link.context.repository.store)
         if peer.node_id is not None:
             await link.record_node_id(peer.node_id)

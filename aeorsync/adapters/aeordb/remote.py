@@ -205,7 +205,7 @@ class AeordbPeer:
         return f"its clock is {abs(offset) / 1000:.0f} s {relation} ours; check NTP on both"
 
 
-async def greet(remote: PeerClient) -> AeordbPeer:
+async def identify_peer(remote: PeerClient) -> AeordbPeer:
     """Identify the AeorDB node behind a peer that does not support clock probes."""
     calls = AeordbRemote(remote.connection)
     try:
