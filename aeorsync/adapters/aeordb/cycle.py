@@ -33,7 +33,7 @@ from aeorsync.adapters.aeordb.states import (
     file_mark,
     is_private,
     link_mark,
-    recognise,
+    find_state_context,
     union,
 )
 from aeorsync.cluster.peers.records import LinkRecord
@@ -369,7 +369,7 @@ def _classify_change(
     key, path, told = what
     had = _last_had(context, had, given)
     if told.kind is None:
-        if had is None or recognise(GONE, had, given) is not None:
+        if had is None or find_state_context(GONE, had, given) is not None:
             part.seen[key] = None
         elif not _is_deferred(context, key, given):
             part.new_changes.append(ReportedState(path, GONE, had=had))
@@ -377,7 +377,7 @@ def _classify_change(
     finding, file = _read(path, told, had)
     size = 0 if file is None else file.size
     ours = _local_states(context.repository, view, finding, size)
-    known = recognise(finding.mark, had, [*given, *ours])
+    known = find_state_context(finding.mark, had, [*given, *ours])
     if known is not None:
         part.seen[key] = KnownState(told.kind, finding.mark, known)
         return

@@ -15,7 +15,7 @@ from aeorsync.adapters.aeordb.states import (
     is_private,
     link_mark,
     parse_token,
-    recognise,
+    find_state_context,
     union,
 )
 from aeorsync.core.paths import TreePath
@@ -111,7 +111,7 @@ def test_only_an_unknown_state_counts_as_a_peer_change(
 ) -> None:
     known = [KnownState(2, mark, ((n, 1),)) for n, mark in enumerate(marks, 1)]
     before = None if had is None else KnownState(2, had, ((99, 1),))
-    context = recognise(told, before, known)
+    context = find_state_context(told, before, known)
     assert (context is None) == (told != had and told not in marks)
     if context is not None and before is not None:
         assert (99, 1) in context
