@@ -112,12 +112,12 @@ async def show(call: Call) -> Json[DashboardData]:
         static_peer_count=sum(peer.address not in srv.addresses for peer in peers),
         srv_peer_count=len(srv.addresses),
         effective_peer_count=sum(peer.enabled for peer in peers),
-        peers=[_shown(peer) for peer in peers],
+        peers=[_describe_peer(peer) for peer in peers],
     )
     return json_response(DashboardData(cluster))
 
 
-def _shown(peer: PeerState) -> PeerShown:
+def _describe_peer(peer: PeerState) -> PeerShown:
     return PeerShown(
         address=peer.address,
         last_outbound_ok=_time(peer.sync_status.last_success_at),
