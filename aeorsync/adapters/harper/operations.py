@@ -243,10 +243,10 @@ def _connection(
                 connected=peer.state == LinkState.ACTIVE.value,
                 latency=peer.round_trip_ms,
                 nodes=[peer.called],
-                lastCommitConfirmed=_time(max(sent.last_at, peer.last_push_at or 0)),
-                lastReceivedRemoteTime=_time(written.get(peer.node_id, 0)),
-                lastReceivedLocalTime=_time(received.last_at),
-                lastSendTime=_time(sent.last_at),
+                lastCommitConfirmed=_format_date(max(sent.last_at, peer.last_push_at or 0)),
+                lastReceivedRemoteTime=_format_date(written.get(peer.node_id, 0)),
+                lastReceivedLocalTime=_format_date(received.last_at),
+                lastSendTime=_format_date(sent.last_at),
             )
             for database in _databases(subscriptions)
         ],
@@ -268,7 +268,7 @@ def _last_written(repository: Repository) -> dict[int, int]:
     return found
 
 
-def _time(at_ms: int) -> str | None:
+def _format_date(at_ms: int) -> str | None:
     return print_date(at_ms // 1000) if at_ms else None
 
 
