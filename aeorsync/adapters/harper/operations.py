@@ -143,10 +143,10 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
     location = order.url or order.hostname  # a known node may be given by name instead
     # A node identifies itself only if it belongs to this cluster.
     if order.authorization is not None and (
-        known is None or await node.member.identify(_address(call, location)) != known
+        known is None or await node.member.identify(_route_to_url(call, location)) != known
     ):
         request = JoiningRequest(
-            address=_address(call, location),
+            address=_route_to_url(call, location),
             key=_key(order.authorization),
             verify_tls=order.verify_tls,
             start_time=UNSET if order.start_time is None else order.start_time,
@@ -165,7 +165,7 @@ async def _connect(call: Call, order: ClusterNodeTerms, terms: PeerTerms) -> int
             advertised = fact.addresses[0] if fact is not None and fact.addresses else None
             # Set the options now, because the connection is kept even if the node does not
             # respond.
-            await node.member.add_peer(advertised or _address(call, location), terms, known)
+            await node.member.add_peer(advertised or _route_to_url(call, location), terms, known)
         node_id = (await node.member.change_peer_on_both_ends(known, terms)).node_id
     if revoked:
         await bridge.run(node.member.roster.revocations.add, revoked, call.intent)
@@ -278,7 +278,7 @@ def _format_date(at_ms: int) -> str | None:
 async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
     """Connect to nodes. Existing peer connections are unchanged."""
     reply = RoutesSet("cluster routes successfully set", [], [])
-    for route, address in [(one, _address(call, one)) for one in order.routes]:
+    for route, address in [(one, _route_to_url(call, one)) for one in order.routes]:
         link = _link_at(call, address)
         # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
         is_new = link is None or (
@@ -302,7 +302,7 @@ async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
 async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
     """Remove peer connections."""
     reply = RoutesDeleted("cluster routes successfully deleted", [], [])
-    for route, address in [(one, _address(call, one)) for one in order.routes]:
+    for route, address in [(one, _route_to_url(call, one)) for one in order.routes]:
         if link := _link_at(call, address):
             await call.node.member.remove_peer(link.node_id)
         (reply.deleted if link else reply.skipped).append(route)
@@ -322,7 +322,7 @@ def _host_and_port(address: str) -> tuple[str | None, int]:
     return host, parts.port or _PORTS[parts.scheme]
 
 
-def _address(call: Call, route: AnyRoute) -> str:
+def _route_to_url(call: Call, route: AnyRoute) -> str:
     """Convert a route to a base URL."""
     if isinstance(route, str):
         return parse_address(expand_address(route, scheme_of(call)))
@@ -403,7 +403,7 @@ async def find_node(call: Call, name: str) -> int | None:
     if not found:
         # The node may be at an address that this node does not know yet.
         with suppress(BadRequestError):
-            answering = await node.member.identify(_address(call, name))
+            answering = await node.member.identify(_route_to_url(call, name))
             found = [one for one in known.keys() - removed if one == answering]
     if len(found) > 1:
         raise BadRequestError(f"{len(found)} nodes are called {name:.80}; say the port, too")
