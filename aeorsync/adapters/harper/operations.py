@@ -282,7 +282,7 @@ async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
         link = _link_at(call, address)
         # Harper writes ``wss://`` for any node. Change the scheme only if the node responds on it.
         is_new = link is None or (
-            _route(call, link.address) != _route(call, address)
+            _url_to_route(call, link.address) != _url_to_route(call, address)
             and await call.node.member.identify(address) is not None
         )
         try:
@@ -296,7 +296,7 @@ async def set_routes(call: Call, order: SetRoutes) -> RoutesSet:
 
 async def get_routes(call: Call, _order: GetRoutes) -> list[AnyRoute]:
     """List the routes."""
-    return [_route(call, peer.address) for peer in call.node.member.peers()]
+    return [_url_to_route(call, peer.address) for peer in call.node.member.peers()]
 
 
 async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
@@ -311,9 +311,9 @@ async def delete_routes(call: Call, order: DeleteRoutes) -> RoutesDeleted:
 
 def _link_at(call: Call, address: str) -> PeerState | None:
     """Return the peer connection to an address's host and port, preferring the same scheme."""
-    wanted, route = _host_and_port(address), _route(call, address)
+    wanted, route = _host_and_port(address), _url_to_route(call, address)
     links = [one for one in call.node.member.peers() if _host_and_port(one.address) == wanted]
-    return min(links, key=lambda one: _route(call, one.address) != route, default=None)
+    return min(links, key=lambda one: _url_to_route(call, one.address) != route, default=None)
 
 
 def _host_and_port(address: str) -> tuple[str | None, int]:
@@ -330,7 +330,7 @@ def _route_to_url(call: Call, route: AnyRoute) -> str:
     return parse_address(f"{scheme_of(call)}://{host}:{route.port}")
 
 
-def _route(call: Call, address: str) -> AnyRoute:
+def _url_to_route(call: Call, address: str) -> AnyRoute:
     parts = urlsplit(address)
     port = parts.port or _PORTS[parts.scheme]
     if parts.scheme == scheme_of(call):
