@@ -305,11 +305,11 @@ def _record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:
         created_at=now,
         expires_at=delegation.expiry_ms(now, delegation.MAX_DAYS),
         label=label,
-        rules=_rules(terms),
+        rules=_guest_key_rules(terms),
     )
 
 
-def _rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
+def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
     """Return the rules of the new key, in the form that the console can edit.
 
     The guest may not delete or move the folder itself.
