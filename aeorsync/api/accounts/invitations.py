@@ -158,7 +158,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
 @routes.add("GET", "/invitations/{number}", access=Access.USER, errors=(NotFoundError,))
 async def show_invitation(call: Call) -> Json[InvitationState]:
     """Get the status of an invitation that the caller created."""
-    found = _find(call)
+    found = _find_invitation(call)
     if found.terms.maker != call.caller.key_id and not call.caller.is_root:
         raise NotFoundError("there is no such code")
     guest = found.guest
@@ -181,7 +181,7 @@ async def show_invitation(call: Call) -> Json[InvitationState]:
 async def greet(call: Call) -> Json[HelloReply]:
     """Start the exchange that proves knowledge of a code without revealing it."""
     request = await call.body(HelloRequest, limits.MAX_LOGIN_JSON)
-    found, now = _find(call), call.node.wall.monotonic()
+    found, now = _find_invitation(call), call.node.wall.monotonic()
     host, _ = call.request.scope.get("client") or ("unknown", 0)
     call.node.limits.hellos.take(host, now)
     return json_response(HelloReply(*await found.greet(request.message, now)), headers=NO_STORE)
@@ -198,7 +198,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
     """Redeem an invitation. A retry within a minute receives the same response."""
     node = call.node
     request = await call.body(TakeRequest, limits.MAX_LOGIN_JSON)
-    found, now = _find(call), node.wall.monotonic()
+    found, now = _find_invitation(call), node.wall.monotonic()
     try:
         secret, plain = found.open(request.exchange, request.sealed, now)
     except UnauthorizedError:
@@ -337,7 +337,7 @@ def _unused_label(name: str, kept: Iterable[KeyRecord]) -> str:
     return label
 
 
-def _find(call: Call) -> Invitation:
+def _find_invitation(call: Call) -> Invitation:
     """Return the invitation that the URL names."""
     text = call.request.scope["path_params"]["number"]
     if not (text.isascii() and text.isdigit()) or len(text) > 6:  # noqa: PLR2004  # digits
