@@ -143,7 +143,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         is_for_node=request.is_for_node,
         maker=caller.key_id,
     )
-    url = await _url(call, request.address)
+    url = await _reachable_url(call, request.address)
     made = node.invitations.make(terms, node.wall.monotonic())
     reply = InvitationMade(
         code=str(made.code),
@@ -345,7 +345,7 @@ def _find_invitation(call: Call) -> Invitation:
     return call.node.invitations.get(int(text))
 
 
-async def _url(call: Call, given: str | None) -> str:
+async def _reachable_url(call: Call, given: str | None) -> str:
     """Return the URL at which another machine reaches this node."""
     asked = base_url(call.request.scope)
     if given is not None:
