@@ -147,7 +147,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
     made = node.invitations.make(terms, node.wall.monotonic())
     reply = InvitationMade(
         code=str(made.code),
-        command=_command(url, made),
+        command=_guest_command(url, made),
         path=None if terms.is_for_node else path,
         url=url,
         expires_at=node.wall.now_ms() + LIFE_S * 1000,
@@ -355,7 +355,7 @@ async def _reachable_url(call: Call, given: str | None) -> str:
     return call.node.address or replace_host(asked, await call.node.nearby())
 
 
-def _command(url: str, made: Invitation) -> str:
+def _guest_command(url: str, made: Invitation) -> str:
     """Return the command to run on the other machine."""
     if made.terms.is_for_node:
         tls = " --tls auto" if url.startswith("https:") else ""
