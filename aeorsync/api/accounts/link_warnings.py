@@ -29,13 +29,13 @@ def link_warnings(
     if not is_upload:
         inboxes = [at for at, takes_uploads in links if takes_uploads and is_inside(at, path)]
         text = "This link also shows the files that visitors upload to"
-        return (f"{text} {_listed(inboxes)}.",) if inboxes else ()
+        return (f"{text} {_format_names(inboxes)}.",) if inboxes else ()
     found = []
     if above := [at for at, takes_uploads in links if not takes_uploads and is_inside(path, at)]:
-        found.append(f"Anyone with the download link to {_listed(above)} can read the uploads.")
+        found.append(f"Anyone with the download link to {_format_names(above)} can read the uploads.")
     readers = [_name(node, key) for key in others if _may_read(node, key, path)]
     if readers:
-        found.append(f"These users and API keys can read the uploads: {_listed(readers)}.")
+        found.append(f"These users and API keys can read the uploads: {_format_names(readers)}.")
     if not caller.is_root:
         found.append("Administrators, and others with access to this folder, can read them.")
     return tuple(found)
@@ -65,7 +65,7 @@ def _name(node: Node, key: KeyRecord) -> str:
     return user.username if user is not None else key.label or str(key.key_id)
 
 
-def _listed(names: Sequence[str]) -> str:
+def _format_names(names: Sequence[str]) -> str:
     distinct = sorted(set(names))
     more = len(distinct) - _MAX_NAMED
     return ", ".join(distinct[:_MAX_NAMED]) + (f" and {more} more" if more > 0 else "")
