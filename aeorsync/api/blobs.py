@@ -142,7 +142,7 @@ async def check(call: Call) -> Json[CheckReply] | Response:
             needed = b"".join(name for name in ids if name not in held)
             return Response(needed, media_type=IDS_TYPE)
         share.take_parsed(body)
-        names = await bridge.run(_names, call, body)
+        names = await bridge.run(_requested_hashes, call, body)
         held = await _pin_chunks(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]
         return json_response(
@@ -150,7 +150,7 @@ async def check(call: Call) -> Json[CheckReply] | Response:
         )
 
 
-def _names(call: Call, body: bytes) -> dict[str, bytes]:
+def _requested_hashes(call: Call, body: bytes) -> dict[str, bytes]:
     return {text: parse_hash(text) for text in call.parse(body, CheckRequest).hashes}
 
 
