@@ -299,10 +299,10 @@ async def describe_parts(call: Call) -> Response:
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
-    return await framed_response(call.request, _parts(call.node.repository, shown))
+    return await framed_response(call.request, _stream_signatures(call.node.repository, shown))
 
 
-async def _parts(repository: Repository, names: Sequence[bytes]) -> AsyncIterator[bytes]:
+async def _stream_signatures(repository: Repository, names: Sequence[bytes]) -> AsyncIterator[bytes]:
     yield framing.encode(Kind.HEADER, pack_map({}))
     for at in range(0, len(names), _GROUP):
         yield await bridge.run(_describe, repository, names[at : at + _GROUP])
