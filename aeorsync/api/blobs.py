@@ -305,11 +305,11 @@ async def describe_parts(call: Call) -> Response:
 async def _stream_signatures(repository: Repository, names: Sequence[bytes]) -> AsyncIterator[bytes]:
     yield framing.encode(Kind.HEADER, pack_map({}))
     for at in range(0, len(names), _GROUP):
-        yield await bridge.run(_describe, repository, names[at : at + _GROUP])
+        yield await bridge.run(_encode_signatures, repository, names[at : at + _GROUP])
     yield framing.encode(Kind.END, pack_map({}))
 
 
-def _describe(repository: Repository, names: Sequence[bytes]) -> bytes:
+def _encode_signatures(repository: Repository, names: Sequence[bytes]) -> bytes:
     found = plain_chunks(repository, names)
     return b"".join(encode_parts(name, chunk_signature(data)) for name, data in found.items())
 
