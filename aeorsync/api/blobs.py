@@ -420,7 +420,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     async with ChunkReceiver(call, share) as receiver:
         while not body.is_ended:
             piece = await body.head(PIECE)
-            chunks = await bridge.run(_cut, chunker, piece, is_last and body.is_ended)
+            chunks = await bridge.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
             share.give(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)
             _check_stretch_size(size)
@@ -434,7 +434,7 @@ def _check_stretch_size(size: int) -> None:
         raise TooLargeError(f"a stretch has at most {MAX_STRETCH} bytes; send shorter ones")
 
 
-def _cut(chunker: Chunker, piece: bytes, is_end: bool) -> list[StoredChunk]:  # noqa: FBT001
+def _cut_chunks(chunker: Chunker, piece: bytes, is_end: bool) -> list[StoredChunk]:  # noqa: FBT001
     """Feed bytes to the chunker and return the chunks that they complete. Blocking."""
     parts: list[bytes | memoryview] = [*chunker.feed(piece)]
     if is_end:
