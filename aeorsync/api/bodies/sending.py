@@ -1,7 +1,7 @@
 """Sends large responses in bounded memory, fetching missing chunks from peers.
 
     `FileResponse`     a file, a byte range, or another body of known length
-    `streamed`         the output of a blocking generator that reads files with `GeneratedBody`
+    `stream_in_threads`         the output of a blocking generator that reads files with `GeneratedBody`
     `with_recovery`    any other code that reads chunks
 
 Threads read and verify the chunks. If the server supports it (`runtime.socket_writer`), the same
@@ -261,7 +261,7 @@ class GeneratedBody:
             return False
 
 
-async def streamed(
+async def stream_in_threads(
     made: Generator[bytes, None, None],
     run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = bridge.run,
 ) -> AsyncGenerator[bytes, None]:

@@ -18,7 +18,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, streamed, with_async_recovery
+from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads, with_async_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
 from aeorsync.api.state.caller_limits import FEW, Share
@@ -260,7 +260,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     )
     reader = GeneratedBody(node)
     made = _files(node, reader, plan) if request.items is None else _list(node, reader, plan)
-    return StreamingResponse(streamed(made), media_type="application/json")
+    return StreamingResponse(stream_in_threads(made), media_type="application/json")
 
 
 def _read(call: Call, share: Share, body: bytes) -> tuple[FetchRequest, list[FetchItem]]:

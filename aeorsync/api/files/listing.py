@@ -27,7 +27,7 @@ from msgspec import UNSET, UnsetType
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.sending import streamed
+from aeorsync.api.bodies.sending import stream_in_threads
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging, key_of, limit_rows, page_response
 from aeorsync.api.request.parameters import Query
@@ -489,7 +489,7 @@ class LongListing(Response):
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._gather, held)
             page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
-            parts = streamed(self._serialize(held, page, total), self._run_queued)
+            parts = stream_in_threads(self._serialize(held, page, total), self._run_queued)
             async with aclosing(parts):
                 answer = StreamingResponse(parts, media_type="application/json")
                 await answer(scope, receive, send)

@@ -34,7 +34,7 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, streamed
+from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.request.parameters import Query
@@ -230,7 +230,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
         "Content-Disposition": print_attachment(f"{_title(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
     }
-    return StreamingResponse(streamed(made), headers=fields, media_type="application/zip")
+    return StreamingResponse(stream_in_threads(made), headers=fields, media_type="application/zip")
 
 
 async def check_archive_paths(call: Call, texts: Sequence[str]) -> list[TreePath]:

@@ -18,7 +18,7 @@ from msgspec import UNSET, UnsetType
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, gather, streamed
+from aeorsync.api.bodies.sending import GeneratedBody, gather, stream_in_threads
 from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
@@ -154,7 +154,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
     first = await bridge.run(gather, made)
     fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
     return StreamingResponse(
-        streamed(_prepend(first, made)), headers=fields, media_type="application/octet-stream"
+        stream_in_threads(_prepend(first, made)), headers=fields, media_type="application/octet-stream"
     )
 
 
