@@ -302,7 +302,9 @@ async def describe_parts(call: Call) -> Response:
     return await framed_response(call.request, _stream_signatures(call.node.repository, shown))
 
 
-async def _stream_signatures(repository: Repository, names: Sequence[bytes]) -> AsyncIterator[bytes]:
+async def _stream_signatures(
+    repository: Repository, names: Sequence[bytes]
+) -> AsyncIterator[bytes]:
     yield framing.encode(Kind.HEADER, pack_map({}))
     for at in range(0, len(names), _GROUP):
         yield await bridge.run(_encode_signatures, repository, names[at : at + _GROUP])

@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.sending import FileResponse, Pieces
+from aeorsync.api.bodies.sending import FileResponse, ResumableReader
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import socket_writer
 from aeorsync.runtime.socket_writer import SocketWriter
@@ -33,7 +33,7 @@ class Files:
         self.ended = asyncio.Event()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        pieces = Pieces(self._read, 0)
+        pieces = ResumableReader(self._read, 0)
         fields = [(b"content-length", b"%d" % SIZE)]
         node = cast("Any", SimpleNamespace())
         try:

@@ -212,7 +212,9 @@ class AeordbPeerBook:
                 found[key] = [_to_sent_state(row) for row in rows]
         return found
 
-    def record_sent_states(self, link: int, states: Mapping[bytes, KnownState], now_ms: int) -> int:
+    def record_sent_states(
+        self, link: int, states: Mapping[bytes, KnownState], now_ms: int
+    ) -> int:
         """Record the states in the next response to the peer, and return the response number.
 
         A response without states reuses the previous number.

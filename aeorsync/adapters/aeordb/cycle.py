@@ -31,9 +31,9 @@ from aeorsync.adapters.aeordb.states import (
     GONE,
     KnownState,
     file_mark,
+    find_state_context,
     is_private,
     link_mark,
-    find_state_context,
     union,
 )
 from aeorsync.cluster.peers.records import LinkRecord
@@ -220,7 +220,9 @@ async def _apply_unreported_deletions(
 # Observe
 
 
-async def request_changes(context: AeordbContext, progress: PullProgress) -> tuple[AeordbDiff, bool]:
+async def request_changes(
+    context: AeordbContext, progress: PullProgress
+) -> tuple[AeordbDiff, bool]:
     """Request the changes. Return the response, and whether it is a full listing."""
     current = context.repository.head.root.hex()
     response = _validate_response(context, await context.remote.diff(progress.cursor, current))

@@ -100,7 +100,9 @@ def is_private(path: str) -> bool:
     return names[0] in _FIRST_NAMES or not _NAMES.isdisjoint(names)
 
 
-def find_state_context(mark: bytes, had: KnownState | None, known: Iterable[KnownState]) -> Vector | None:
+def find_state_context(
+    mark: bytes, had: KnownState | None, known: Iterable[KnownState]
+) -> Vector | None:
     """Return the context of a reported state, or None if the state originated on the peer.
 
     ``had`` is the peer's last observed state. ``known`` holds the local versions and the states

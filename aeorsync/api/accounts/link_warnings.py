@@ -32,7 +32,9 @@ def link_warnings(
         return (f"{text} {_format_names(inboxes)}.",) if inboxes else ()
     found = []
     if above := [at for at, takes_uploads in links if not takes_uploads and is_inside(path, at)]:
-        found.append(f"Anyone with the download link to {_format_names(above)} can read the uploads.")
+        found.append(
+            f"Anyone with the download link to {_format_names(above)} can read the uploads."
+        )
     readers = [_name(node, key) for key in others if _may_read(node, key, path)]
     if readers:
         found.append(f"These users and API keys can read the uploads: {_format_names(readers)}.")

@@ -77,7 +77,7 @@ class Source(Protocol):
         """Return an empty sink that is full after one batch."""
 
 
-class Pieces:
+class ResumableReader:
     """Reads a file sequentially from an offset, and can resume after a chunk is recovered."""
 
     is_light = False
@@ -231,7 +231,7 @@ class GeneratedBody:
             LostChunkError: A chunk is damaged or missing, and no peer could supply it.
         """
         tree = self._node.tree
-        pieces = Pieces(lambda at: tree.read(content, at, stop), start)
+        pieces = ResumableReader(lambda at: tree.read(content, at, stop), start)
         tried = Counter[bytes]()
         while True:
             try:

@@ -17,7 +17,7 @@ from aeorsync.api.bodies.sending import (
     COPIES,
     SMALL_BATCH,
     FileResponse,
-    Pieces,
+    ResumableReader,
     with_recovery,
 )
 from aeorsync.api.files import resolve
@@ -400,7 +400,7 @@ def _file_response(
     content, tree = version.content, node.tree
     batch = SMALL_BATCH if request.share.should_save else BATCH
     request.share.take(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
-    pieces = Pieces(lambda at: tree.read(content, at, stop), start, batch)
+    pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.gather()
     if part is None and b"text/html" in request.headers.get(b"accept", b""):
         fields = media_types.for_page(fields, first)

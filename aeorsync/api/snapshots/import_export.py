@@ -154,7 +154,9 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
     first = await bridge.run(gather, made)
     fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
     return StreamingResponse(
-        stream_in_threads(_prepend(first, made)), headers=fields, media_type="application/octet-stream"
+        stream_in_threads(_prepend(first, made)),
+        headers=fields,
+        media_type="application/octet-stream",
     )
 
 

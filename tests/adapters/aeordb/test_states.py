@@ -11,11 +11,11 @@ from aeorsync.adapters.aeordb.states import (
     KnownState,
     absolute_target,
     cut,
+    find_state_context,
     format_token,
     is_private,
     link_mark,
     parse_token,
-    find_state_context,
     union,
 )
 from aeorsync.core.paths import TreePath

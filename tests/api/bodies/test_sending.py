@@ -148,7 +148,7 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
 
 def send(call: Browser, read: sending.Read, sent: list[Message], *, leaves: bool) -> None:
     """Send a file to a client that stays connected or disconnects."""
-    source = sending.Pieces(read, 0, batch=10)
+    source = sending.ResumableReader(read, 0, batch=10)
     response = sending.FileResponse(200, [], source.gather(), source, call.here.node)
 
     async def take(message: Message) -> None:
@@ -190,7 +190,7 @@ def test_sending_resumes_at_the_right_offset_after_a_chunk_is_repaired() -> None
                 raise LostChunkError("a chunk is lost", [b"x"])
             yield data[at : at + 10]
 
-    source = sending.Pieces(read, 4)
+    source = sending.ResumableReader(read, 4)
     got = source.gather()
     with pytest.raises(LostChunkError):
         source.gather()
