@@ -471,10 +471,10 @@ class DiffPage:
         if step.span is not None:
             was = step.span.was
             for kind in deleted_kinds(step.span, now, exact=self._exact):
-                self._weigh(path)
+                self._count_change(path)
                 self._deletions_of(kind).append(PathOnly(path))
         if entry is not None and visible is not None and now:
-            self._weigh(path)
+            self._count_change(path)
             self._add_live(path, entry, visible, is_new=now != was)
 
     def add_for(self, key: bytes, entry: Entry | None, had: int) -> None:
@@ -486,10 +486,10 @@ class DiffPage:
         visible = None if entry is None else self._shown(path, entry)
         now = visible.winner.kind if visible is not None and visible.is_live else 0
         if had and had != now:
-            self._weigh(path)
+            self._count_change(path)
             self._deletions_of(had).append(PathOnly(path))
         if entry is not None and visible is not None and now:
-            self._weigh(path)
+            self._count_change(path)
             self._add_live(path, entry, visible, is_new=now != had)
 
     def _shown(self, path: TreePath, entry: Entry) -> Visible:
@@ -517,7 +517,7 @@ class DiffPage:
             begins=begins,
         )
 
-    def _weigh(self, path: TreePath) -> None:
+    def _count_change(self, path: TreePath) -> None:
         self._count += 1
         self._weight += _CHANGE_WEIGHT + len(path)
 
