@@ -131,7 +131,7 @@ class ChunksRefusal(msgspec.Struct, frozen=True):
 async def chunks(call: Call) -> Json[ChunksReply] | Response:
     """Download chunks by id."""
     permissions.require_login(call)
-    wanted, bases = await _wanted(call)
+    wanted, bases = await _read_chunk_request(call)
     repository = call.node.repository
     names = list(dict.fromkeys(wanted.values()))
     allowed: Collection[bytes] = names
@@ -172,7 +172,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     return StreamingResponse(_json(call.node, pairs, call.caller), media_type="application/json")
 
 
-async def _wanted(call: Call) -> tuple[dict[str, bytes], Bases]:
+async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], Bases]:
     """Read the request: chunk ids keyed by their text, and delta bases for some of them."""
     given = call.request.headers.get("content-type", "")
     read: Callable[[bytes], tuple[dict[str, bytes], Bases]] = partial(_hex_ids, call)
