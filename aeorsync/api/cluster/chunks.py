@@ -166,7 +166,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     # A versionless peer requests all chunks at once, and would retry a rejection forever.
     is_bounded = not call.caller.is_peer
     if is_bounded and len(pairs) * projected(limits.MAX_CHUNK) > PROJECTED_MAX:
-        fitting = await bridge.run(_fitting, repository, pairs)
+        fitting = await bridge.run(_count_fitting_chunks, repository, pairs)
         if fitting < len(pairs):
             return _too_large_response(fitting)
     return StreamingResponse(_json(call.node, pairs, call.caller), media_type="application/json")
@@ -213,7 +213,7 @@ def _check_count(count: int) -> None:
 # In JSON
 
 
-def _fitting(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
+def _count_fitting_chunks(repository: Repository, pairs: Sequence[tuple[str, bytes]]) -> int:
     """Return how many of the leading chunks fit into one response."""
     room = PROJECTED_MAX
     for at in range(0, len(pairs), _BATCH_MIN):
