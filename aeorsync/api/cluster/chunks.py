@@ -153,7 +153,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
             stored = await bridge.run(stored_chunks_response, call.node, names)
             if stored is not None:
                 return stored
-        frames = _frames(
+        frames = _stream_frames(
             call.node,
             names,
             allowed,
@@ -286,7 +286,7 @@ def _select_reader(request: Request, repository: Repository, bases: Bases) -> _R
     return _frame_batch
 
 
-async def _frames(
+async def _stream_frames(
     node: Node,
     names: Sequence[bytes],
     allowed: Collection[bytes],

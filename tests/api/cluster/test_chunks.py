@@ -240,7 +240,7 @@ def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -
     call.here.node.member.source.fetch_chunks = AsyncMock()
     began = time.process_time()
     with patch.object(chunks, "_lost", lambda _, lacking: list(lacking)):
-        frames = chunks._frames(
+        frames = chunks._stream_frames(
             call.here.node,
             asked,
             asked,
