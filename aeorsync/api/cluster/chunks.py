@@ -310,7 +310,7 @@ async def _stream_frames(
         async for (frames,) in _batches(shown, joined):
             yield bytes(frames)
         asks = lacking and not is_held_only
-        lost = await bridge.run(_lost, repository, lacking) if asks else []
+        lost = await bridge.run(_recoverable_chunks, repository, lacking) if asks else []
         sought = set(lost)
         lacking = [name for name in lacking if name not in sought]
         for at in range(0, len(lost), _FETCHED):
@@ -383,7 +383,7 @@ def _checked_batch(
     return _frame_batch(repository, part, missing)
 
 
-def _lost(repository: Repository, names: Sequence[bytes]) -> list[bytes]:
+def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[bytes]:
     """Return the missing chunks that other nodes may have: lost here, or stored only there."""
     if repository.placement.is_limited:
         return list(names)

@@ -239,7 +239,7 @@ def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: Browser) -
     asked = [number.to_bytes(32) for number in range(60_000)]
     call.here.node.member.source.fetch_chunks = AsyncMock()
     began = time.process_time()
-    with patch.object(chunks, "_lost", lambda _, lacking: list(lacking)):
+    with patch.object(chunks, "_recoverable_chunks", lambda _, lacking: list(lacking)):
         frames = chunks._stream_frames(
             call.here.node,
             asked,
