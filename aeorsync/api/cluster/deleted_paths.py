@@ -206,12 +206,12 @@ def _reply(
     remaining: list[str],
 ) -> TrashReply:
     for item, versions in found:
-        item.versions.extend(_described(repository, one) for one in versions)
+        item.versions.extend(_describe_version(repository, one) for one in versions)
     restorable = [path for path, one in wanted.items() if _has_bytes(repository, one)]
     return TrashReply([one.item for one in found], restorable, remaining)
 
 
-def _described(repository: Repository, version: Version) -> DeletedVersion:
+def _describe_version(repository: Repository, version: Version) -> DeletedVersion:
     if version.kind == Kind.SYMLINK:
         return DeletedVersion(version.id, target=version.target)
     seal = _first_bytes(repository, version.content) if version.media_type == SEALED_TYPE else b""
