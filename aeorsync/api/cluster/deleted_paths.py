@@ -73,7 +73,7 @@ async def deleted_paths(call: Call) -> Json[TrashReply]:
     found, remaining = await bridge.run(_look_up, repository, request.paths, access)
     wanted = await bridge.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
-    await _fetch(call.node, [*sealed, *wanted.values()])
+    await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
     return json_response(await bridge.run(_reply, repository, found, wanted, remaining))
 
 
@@ -191,7 +191,7 @@ def _find_versions(
         }
 
 
-async def _fetch(node: Node, versions: Sequence[Version]) -> None:
+async def _fetch_missing_contents(node: Node, versions: Sequence[Version]) -> None:
     """Fetch from peers the bytes that this node lacks, as a restore would."""
     contents = list({one.content for one in versions if one.kind == Kind.FILE})
     if contents:
