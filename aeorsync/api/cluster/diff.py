@@ -243,14 +243,14 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
     knows = request.knowledge and is_peer and is_whole
     takes_stored = is_peer and wanted_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
-        held=_held(request),
+        held=_client_root_hashes(request),
         knows=knows,
         same=query.text("same") if knows else None,
         along=query.text("along") if takes_stored else None,
     )
 
 
-def _held(request: DiffRequest) -> tuple[str, str] | None:
+def _client_root_hashes(request: DiffRequest) -> tuple[str, str] | None:
     root, graves = request.current_root_hash, request.current_graves_hash
     return None if root is None or graves is None else (root, graves)
 
