@@ -308,7 +308,7 @@ def _wants_inline_files(options: DiffOptions, root: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class _Base:
+class _PageStart:
     """The position at which a JSON page starts."""
 
     position: FeedPosition
@@ -318,11 +318,11 @@ class _Base:
 
 def _base(
     repository: Repository, head: Head, since: str | None, positions: FeedPositions
-) -> _Base:
+) -> _PageStart:
     position = None if since is None else _parse_position(repository, since, positions)
     if position is not None and is_usable(position.cursor, head, repository):
-        return _Base(position, full=position.cursor.phase != 0)
-    return _Base(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
+        return _PageStart(position, full=position.cursor.phase != 0)
+    return _PageStart(FeedPosition(start(repository, head), exact=True), full=True, begins=True)
 
 
 def _parse_position(
