@@ -316,7 +316,7 @@ class _PageStart:
     begins: bool = False  # whether the listing begins with this page
 
 
-def _base(
+def _find_page_start(
     repository: Repository, head: Head, since: str | None, positions: FeedPositions
 ) -> _PageStart:
     position = None if since is None else _parse_position(repository, since, positions)
@@ -358,7 +358,7 @@ def _page(
     repository, positions = node.repository, FeedPositions(node.seal_secret, reader_filter.rules)
     with repository.view() as view:
         head = view.head
-        base = _base(repository, head, since, positions)
+        base = _find_page_start(repository, head, since, positions)
         page = DiffPage(
             repository,
             node.seal_secret,
