@@ -161,7 +161,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     if since == root and reader_filter.rules.is_everything:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
         return json_response(
-            msgspec.structs.replace(reply, policies=_policies(call.node, reader_filter))
+            msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
         )
     page = partial(_page, call.node, since, reader_filter, request, is_peer=call.caller.is_peer)
     if call.caller.is_peer:
@@ -382,14 +382,14 @@ def _page(
     token = _token(position, head, positions)
     reply = page.reply(token, more=not position.exact, full=base.full, begins=base.begins)
     reply = msgspec.structs.replace(
-        reply, cluster=node.cluster, policies=_policies(node, reader_filter)
+        reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter)
     )
     if not request.include_needed:
         reply = msgspec.structs.replace(reply, chunk_hashes_needed=[])
     return _encode(reply), page.referenced_chunks
 
 
-def _policies(node: Node, reader_filter: ReaderFilter) -> str:
+def _policies_digest(node: Node, reader_filter: ReaderFilter) -> str:
     """Return a digest of the conflict policies of the folders visible to the reader."""
     return node.repository.policies.table.mark(reader_filter.rules.may_enter)
 
