@@ -28,7 +28,7 @@ from aeorsync.api.bodies.frames import (
     wants_frames,
 )
 from aeorsync.api.bodies.sending import Batch, FileResponse
-from aeorsync.api.cluster.diff import PROJECTED_MAX, projected
+from aeorsync.api.cluster.diff import PROJECTED_MAX, projected_json_size
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
@@ -165,7 +165,7 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     pairs = [(text, name) for text, name in wanted.items() if name in shown]
     # A versionless peer requests all chunks at once, and would retry a rejection forever.
     is_bounded = not call.caller.is_peer
-    if is_bounded and len(pairs) * projected(limits.MAX_CHUNK) > PROJECTED_MAX:
+    if is_bounded and len(pairs) * projected_json_size(limits.MAX_CHUNK) > PROJECTED_MAX:
         fitting = await bridge.run(_count_fitting_chunks, repository, pairs)
         if fitting < len(pairs):
             return _too_large_response(fitting)
@@ -220,7 +220,7 @@ def _count_fitting_chunks(repository: Repository, pairs: Sequence[tuple[str, byt
         part = pairs[at : at + _BATCH_MIN]
         sizes = {c.id: c.size for c in repository.stored_chunks([name for _, name in part])}
         for here, (_, name) in enumerate(part):
-            room -= projected(sizes[name]) if name in sizes else 0
+            room -= projected_json_size(sizes[name]) if name in sizes else 0
             if room < 0:
                 return at + here
     return len(pairs)

@@ -96,7 +96,7 @@ _encode = msgspec.json.Encoder().encode
 
 
 PROJECTED_MAX = 512 * limits.MIB
-"""Maximum JSON size of one response of ``/sync/chunks``, as `projected` computes it."""
+"""Maximum JSON size of one response of ``/sync/chunks``, as `projected_json_size` computes it."""
 _PAGE_WEIGHT = 16 * limits.MIB
 _CHANGE_WEIGHT = 512
 _CHUNK_WEIGHT = 2 * 67
@@ -397,7 +397,7 @@ def _policies_digest(node: Node, reader_filter: ReaderFilter) -> str:
 # One page of JSON
 
 
-def projected(size: int) -> int:
+def projected_json_size(size: int) -> int:
     """Return the bytes of JSON that a chunk of ``size`` bytes takes; peers count the same."""
     return size * 4 // 3 + 64 + 64
 
@@ -457,7 +457,7 @@ class DiffPage:
             return True
         # Chunks average at least 16 KiB, except for files with a single chunk.
         size = visible_versions(step.entry).winner.content.size
-        return self._chunk_weight + projected(size) + size // 128 <= PROJECTED_MAX
+        return self._chunk_weight + projected_json_size(size) + size // 128 <= PROJECTED_MAX
 
     def add(self, step: Step) -> None:
         """Add the changes at one path; a step without a path adds nothing."""
@@ -550,7 +550,7 @@ class DiffPage:
             names.append(name)
             if name not in self._chunks:
                 self._chunks[name] = name.hex()
-                self._chunk_weight += projected(size)
+                self._chunk_weight += projected_json_size(size)
         self._weight += _CHUNK_WEIGHT * len(names)
         return FileAdded(
             path=path,
