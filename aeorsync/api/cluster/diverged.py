@@ -67,7 +67,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
         return json_response(DivergedReply([]))
     passing = Filter.parse(*rights)
     page, last = await node.limits.walks.run(
-        lambda: paging.take_page(_own(node, passing, paging.key), lambda one: one[0])
+        lambda: paging.take_page(_diverged_changes(node, passing, paging.key), lambda one: one[0])
     )
     known = await _known_elsewhere(node, dict(page)) if page else set()
     items = [
@@ -76,7 +76,7 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     return json_response(DivergedReply(items, more=last is not None, next=last))
 
 
-def _own(node: Node, passing: Filter, after: bytes) -> Iterator[tuple[TreePath, Version]]:
+def _diverged_changes(node: Node, passing: Filter, after: bytes) -> Iterator[tuple[TreePath, Version]]:
     """Yield this node's latest changes in paths where it may not write, in tree order."""
     with node.repository.view() as view:
         for key, data in merge(view.walk(after=after), view.tombstones(after=after)):
