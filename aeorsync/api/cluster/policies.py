@@ -145,7 +145,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     if request.writers is not UNSET:
         there = sorted(await call.node.member.roster.present())
         known = {node: nodes.names.get(node) for node in (call.node.member.node_id, *there)}
-        settings["writers"] = _writers(request.writers, known)
+        settings["writers"] = _resolve_writer_ids(request.writers, known)
     if request.copies is not UNSET:
         copies = request.copies
         settings["copies"] = None if copies is None else parse_copies(str(copies))
@@ -209,7 +209,7 @@ def _keep_versions(text: str | None) -> int | None:
     return seconds
 
 
-def _writers(
+def _resolve_writer_ids(
     requested: Sequence[int | str] | None, known: Mapping[int, str | None]
 ) -> tuple[int, ...] | None:
     """Return the ids of the nodes that a person named."""
