@@ -108,7 +108,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     diverged = await bridge.run(_diverged, node, (*stands, *past))
     older = await bridge.run(_older, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
-    confirmed = await bridge.run(_confirmed, node, ended, access) if ended else []
+    confirmed = await bridge.run(_confirmed_deletions, node, ended, access) if ended else []
     return json_response(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
 
 
@@ -162,7 +162,7 @@ def _deletions(
                     yield text, to_key(path), version
 
 
-def _confirmed(node: Node, versions: Mapping[str, Held], access: rules.Access) -> list[str]:
+def _confirmed_deletions(node: Node, versions: Mapping[str, Held], access: rules.Access) -> list[str]:
     """Return the paths whose versions were deleted with a confirmation."""
     with node.repository.view() as view:
         records, found = Confirmations(view), _deletions(node, view, versions, access)
