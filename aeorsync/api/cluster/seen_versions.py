@@ -106,7 +106,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     unknown = (path for path in request.versions if path not in statuses)
     hidden = [path for path in unknown if not _may_anything(access, path)]
     diverged = await bridge.run(_diverged, node, (*stands, *past))
-    older = await bridge.run(_older, node, request.contents, access)
+    older = await bridge.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
     confirmed = await bridge.run(_confirmed_deletions, node, ended, access) if ended else []
     return json_response(SeenReply(stands, past, waits, hidden, diverged, older, confirmed))
@@ -194,7 +194,7 @@ def _diverged(node: Node, some: Iterable[str]) -> list[str]:
     return found
 
 
-def _older(node: Node, contents: Mapping[str, str], access: rules.Access) -> list[str]:
+def _superseded_paths(node: Node, contents: Mapping[str, str], access: rules.Access) -> list[str]:
     """Return the paths at which the given content was replaced, deleted or discarded."""
     with node.repository.view() as view:
         return [
