@@ -156,7 +156,7 @@ def _deletions(
         entry = view.entry(to_key(path)) if access.may(path, Op.READ) else None
         if entry is None or visible_versions(entry).is_live:
             continue
-        if (proved := _proved(node, path, held)) is not None:
+        if (proved := _verify_held_version(node, path, held)) is not None:
             for version in entry.versions:
                 if version.deleted and covers(version.vector, proved[0]):
                     yield text, to_key(path), version
@@ -247,7 +247,7 @@ def _statuses(
             if not (held.version or held.etag) and access.may(path, Op.READ):
                 found[text] = _folder_status(view.entry(to_key(path)))
                 continue
-            proved = _proved(node, path, held) if access.may(path, Op.READ) else None
+            proved = _verify_held_version(node, path, held) if access.may(path, Op.READ) else None
             if proved is not None:
                 entry, policy = view.entry(to_key(path)), node.repository.policies.at(path)
                 found[text] = version_status(entry, *proved, known, policy)
@@ -286,7 +286,7 @@ def _folder_status(entry: Entry | None) -> VersionStatus:
     return VersionStatus.PAST if visible_versions(entry).winner.deleted else VersionStatus.STANDS
 
 
-def _proved(node: Node, path: paths.TreePath, held: Held) -> tuple[Dot, Vector] | None:
+def _verify_held_version(node: Node, path: paths.TreePath, held: Held) -> tuple[Dot, Vector] | None:
     """Return the dot of a version and the versions that its ETag covers.
 
     None if the ETag was not made for this path, or does not cover the version.
