@@ -99,14 +99,14 @@ async def show_status(call: Call) -> Json[StatusReply]:
             search=None if node.search is None else await bridge.run(node.search.state),
             exposed_keys=node.files.exposed.found,
             held_back=node.repository.store.held_back,
-            lost_packs=_lost(member.keeper.moves) if has_lost else None,
+            lost_packs=_not_ready_message(member.keeper.moves) if has_lost else None,
             full_disk=disk_warning(await bridge.run(disk_use, node.folder)),
             old_versions=await bridge.run(eviction.describe, node.repository, node.wall.now_ms()),
         )
     )
 
 
-def _lost(moves: Moves) -> str:
+def _not_ready_message(moves: Moves) -> str:
     text = f"this node is not ready: {moves.recovery_message}"
     if moves.paths:
         text += f" ({', '.join(moves.paths)})"
