@@ -142,7 +142,7 @@ async def committed(call: Call) -> Json[CommitReply] | Response:
     """
     permissions.require_login(call)
     node, owner, name = call.node, call.caller.owner, call.request.path_params["op"]
-    stored = await _find(node, owner, name)
+    stored = await _await_stored_response(node, owner, name)
     if stored is None:
         stored, _ = await query_peers_for_response(node.member.dial_active_peers(), owner, name)
     if stored is None:
@@ -163,7 +163,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
     owner, name = (call.request.path_params[part] for part in ("owner", "op"))
     stored = None
     with suppress(ValueError):
-        stored = await _find(call.node, bytes.fromhex(owner), name)
+        stored = await _await_stored_response(call.node, bytes.fromhex(owner), name)
     if stored is None:
         raise NotFoundError("no commit of that name is remembered here")
     response = response_of(stored)
@@ -171,7 +171,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
     return response
 
 
-async def _find(node: Node, owner: bytes, name: str) -> Answer | None:
+async def _await_stored_response(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
     key = ResponseKey.of(owner, name)
     await node.underway.wait_until_finished(key.name)
