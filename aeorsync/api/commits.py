@@ -110,7 +110,7 @@ async def commit(call: Call) -> Json[CommitReply]:
     with node.limits.budget.share(caller.payer) as share:
         chunks = CommitChunks()
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
-            request = await _framed(call, share, chunks)
+            request = await _read_framed_commit(call, share, chunks)
         else:
             body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
             share.take_parsed(body)
@@ -233,7 +233,7 @@ class CommitChunks:
                 self.kinds[name] = media_types.type_of_bytes(plain)
 
 
-async def _framed(call: Call, share: Share, chunks: CommitChunks) -> CommitRequest:
+async def _read_framed_commit(call: Call, share: Share, chunks: CommitChunks) -> CommitRequest:
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)
