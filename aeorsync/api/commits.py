@@ -268,7 +268,7 @@ def _parse_json(call: Call, body: bytes, chunks: CommitChunks) -> CommitRequest:
     return request
 
 
-class _Lists(msgspec.Struct, frozen=True):
+class _RawHeaderLists(msgspec.Struct, frozen=True):
     """The unparsed lists of a header."""
 
     deletes: msgspec.Raw = msgspec.Raw()
@@ -281,7 +281,7 @@ class _Lists(msgspec.Struct, frozen=True):
 def _count(header: bytes) -> int:
     """Count a header's changes or origins without parsing them. Ignores lists under 16."""
     try:
-        lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_Lists))
+        lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_RawHeaderLists))
     except UNREADABLE:
         return 0
     heads = (bytes(memoryview(one)[:5]) for one in lists)
