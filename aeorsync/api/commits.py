@@ -403,7 +403,7 @@ def _parsed(text: str) -> TreePath:
 
 def _folder(item: CommitFolder) -> Folder:
     with error_path(item.path):
-        return Folder(_parsed(item.path), _time(item.mtime_ns), parse_closed(item.mode))
+        return Folder(_parsed(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode))
 
 
 def _state(file: CommitFile, content: Content, kind: str) -> FileState:
@@ -412,7 +412,7 @@ def _state(file: CommitFile, content: Content, kind: str) -> FileState:
     except AeorError as error:
         error.details.setdefault("path", file.path)
         raise
-    mtime = _time(file.mtime_ns)
+    mtime = _clamp_optional_mtime(file.mtime_ns)
     return FileState(content, kept, file.executable, mtime, has_exact_mode=file.exact_mode)
 
 
@@ -420,10 +420,10 @@ def _link(node: Node, caller: Caller, item: CommitLink) -> Put:
     path, base = _path_and_base(node, caller, item, Op.CREATE, Op.UPDATE)
     with error_path(item.path):
         content = check_target(path, item.target)
-        return Put(path, LinkState(item.target, content, _time(item.mtime_ns)), base)
+        return Put(path, LinkState(item.target, content, _clamp_optional_mtime(item.mtime_ns)), base)
 
 
-def _time(mtime_ns: int | None) -> int | None:
+def _clamp_optional_mtime(mtime_ns: int | None) -> int | None:
     return None if mtime_ns is None else clamp_mtime(mtime_ns)
 
 
