@@ -460,7 +460,7 @@ def _duplicate_path_error(path: TreePath) -> BadRequestError:
 # Contents and media types of its files
 
 
-def _listed(file: CommitFile) -> list[bytes]:
+def _listed_chunk_ids(file: CommitFile) -> list[bytes]:
     listed = file.chunks or file.chunk_hashes or ()
     if listed and file.chunk_ids:
         raise BadRequestError("the chunks of a file are listed twice, in hex and as raw ids")
@@ -473,7 +473,7 @@ def _plan(file: CommitFile) -> FilePlan:
     if file.path.endswith("/"):
         raise BadRequestError("a path that ends in a slash is a folder")
     whole = None if file.content_hash is None else parse_hash(file.content_hash)
-    return FilePlan(file.path, _listed(file), whole, file.size)
+    return FilePlan(file.path, _listed_chunk_ids(file), whole, file.size)
 
 
 def _old_contents(
