@@ -113,7 +113,7 @@ def _list(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
     found = node.repository.conflicts(paging.key)
     shown = filter(None, (visible(node, one, access) for one in found))
     page, last = paging.take_page(shown, lambda one: one.path)
-    return ConflictsReply([_meta(node, one) for one in page], more=last is not None, next=last)
+    return ConflictsReply([_describe_conflict(node, one) for one in page], more=last is not None, next=last)
 
 
 def _show(node: Node, path: TreePath, access: rules.Access) -> Meta:
@@ -121,7 +121,7 @@ def _show(node: Node, path: TreePath, access: rules.Access) -> Meta:
     shown = None if conflict is None else visible(node, conflict, access)
     if shown is None:
         raise no_conflict(path)
-    return _meta(node, shown, is_whole=True)
+    return _describe_conflict(node, shown, is_whole=True)
 
 
 def visible(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | None:
@@ -142,7 +142,7 @@ def visible(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | 
     )
 
 
-def _meta(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
+def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
     path, sight = conflict.path, conflict.sight
     versions = (sight.winner, *sight.losers)
     loser = _side(path, sight.losers[0]) if sight.losers else Side()
