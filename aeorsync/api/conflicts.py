@@ -158,11 +158,11 @@ def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False
         loser=loser,
         versions=[_version(node, conflict, version) for version in versions],
         etag=etag_headers.etag(node, path, conflict.entry),
-        base=_base(node, path, versions, is_whole=is_whole),
+        base=_common_ancestor(node, path, versions, is_whole=is_whole),
     )
 
 
-def _base(
+def _common_ancestor(
     node: Node, path: TreePath, versions: Sequence[Version], *, is_whole: bool
 ) -> Ancestor | None:
     """Return the common ancestor of all versions except deletions, or None if unknown.
