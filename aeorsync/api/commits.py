@@ -403,7 +403,9 @@ def _parsed(text: str) -> TreePath:
 
 def _folder(item: CommitFolder) -> Folder:
     with error_path(item.path):
-        return Folder(_parsed(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode))
+        return Folder(
+            _parsed(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode)
+        )
 
 
 def _state(file: CommitFile, content: Content, kind: str) -> FileState:
@@ -420,7 +422,9 @@ def _link(node: Node, caller: Caller, item: CommitLink) -> Put:
     path, base = _path_and_base(node, caller, item, Op.CREATE, Op.UPDATE)
     with error_path(item.path):
         content = check_target(path, item.target)
-        return Put(path, LinkState(item.target, content, _clamp_optional_mtime(item.mtime_ns)), base)
+        return Put(
+            path, LinkState(item.target, content, _clamp_optional_mtime(item.mtime_ns)), base
+        )
 
 
 def _clamp_optional_mtime(mtime_ns: int | None) -> int | None:

@@ -113,7 +113,9 @@ def _list(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
     found = node.repository.conflicts(paging.key)
     shown = filter(None, (visible(node, one, access) for one in found))
     page, last = paging.take_page(shown, lambda one: one.path)
-    return ConflictsReply([_describe_conflict(node, one) for one in page], more=last is not None, next=last)
+    return ConflictsReply(
+        [_describe_conflict(node, one) for one in page], more=last is not None, next=last
+    )
 
 
 def _show(node: Node, path: TreePath, access: rules.Access) -> Meta:
@@ -156,7 +158,7 @@ def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False
         created_at=max(version.updated for version in versions),
         winner=_side(path, sight.winner),
         loser=loser,
-        versions=[_version(node, conflict, version) for version in versions],
+        versions=[_describe_version(node, conflict, version) for version in versions],
         etag=etag_headers.etag(node, path, conflict.entry),
         base=_common_ancestor(node, path, versions, is_whole=is_whole),
     )
@@ -202,7 +204,7 @@ def _side(path: TreePath, version: Version) -> Side:
     )
 
 
-def _version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
+def _describe_version(node: Node, conflict: Conflict, version: Version) -> VersionMeta:
     path = conflict.path
     # Identical versions are shown as one, so deleting it must delete them all.
     equal = tuple(v for v in conflict.entry.versions if is_same_state(v, version))

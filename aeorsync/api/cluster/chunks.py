@@ -169,7 +169,9 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
         fitting = await bridge.run(_count_fitting_chunks, repository, pairs)
         if fitting < len(pairs):
             return _too_large_response(fitting)
-    return StreamingResponse(_stream_json(call.node, pairs, call.caller), media_type="application/json")
+    return StreamingResponse(
+        _stream_json(call.node, pairs, call.caller), media_type="application/json"
+    )
 
 
 async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], Bases]:

@@ -76,7 +76,9 @@ async def list_diverged(call: Call) -> Json[DivergedReply]:
     return json_response(DivergedReply(items, more=last is not None, next=last))
 
 
-def _diverged_changes(node: Node, passing: Filter, after: bytes) -> Iterator[tuple[TreePath, Version]]:
+def _diverged_changes(
+    node: Node, passing: Filter, after: bytes
+) -> Iterator[tuple[TreePath, Version]]:
     """Yield this node's latest changes in paths where it may not write, in tree order."""
     with node.repository.view() as view:
         for key, data in merge(view.walk(after=after), view.tombstones(after=after)):

@@ -162,7 +162,9 @@ def _deletions(
                     yield text, to_key(path), version
 
 
-def _confirmed_deletions(node: Node, versions: Mapping[str, Held], access: rules.Access) -> list[str]:
+def _confirmed_deletions(
+    node: Node, versions: Mapping[str, Held], access: rules.Access
+) -> list[str]:
     """Return the paths whose versions were deleted with a confirmation."""
     with node.repository.view() as view:
         records, found = Confirmations(view), _deletions(node, view, versions, access)
@@ -286,7 +288,9 @@ def _folder_status(entry: Entry | None) -> VersionStatus:
     return VersionStatus.PAST if visible_versions(entry).winner.deleted else VersionStatus.STANDS
 
 
-def _verify_held_version(node: Node, path: paths.TreePath, held: Held) -> tuple[Dot, Vector] | None:
+def _verify_held_version(
+    node: Node, path: paths.TreePath, held: Held
+) -> tuple[Dot, Vector] | None:
     """Return the dot of a version and the versions that its ETag covers.
 
     None if the ETag was not made for this path, or does not cover the version.
