@@ -368,7 +368,7 @@ class _Push:
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
         modes |= read
         closed = [upload for upload in batch.uploads if upload.was_restricted]
-        replaced = await bridge.run(self._replaced, closed) if closed else set()
+        replaced = await bridge.run(self._find_replaced_paths, closed) if closed else set()
         uploads = [
             one.with_mode(
                 modes.get(one.path), self._sources.get(one.path), is_replaced=one.path in replaced
@@ -377,7 +377,7 @@ class _Push:
         ]
         return self._without(msgspec.structs.replace(batch, uploads=uploads), gone), modes
 
-    def _replaced(self, uploads: list[Upload]) -> set[str]:
+    def _find_replaced_paths(self, uploads: list[Upload]) -> set[str]:
         """Return the paths where another file has replaced the synced one. Blocking."""
         return {
             upload.path
