@@ -156,7 +156,7 @@ class _Push:
             raise
         finally:
             await end(ahead)
-            await self._recorded()
+            await self._wait_until_recorded()
             if self._denied:
                 await bridge.run(self._undo_local_deletions, self._denied)
             if self._large.untouched:
@@ -298,7 +298,7 @@ class _Push:
                 self._context.request_sizer.record_request(size, began)
                 self._context.stats.bytes_sent += size
                 self._update_cursor(reply)
-                await self._recorded()
+                await self._wait_until_recorded()
                 if ids := self._origins.confirm(stated):
                     await bridge.run(directory_ids.store_ids, self._context.ledger, ids)
                 recording = self._record(batch, op, rows, reply, self._cursor)
@@ -400,7 +400,7 @@ class _Push:
         await bridge.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
         self._report_committed(batch)
 
-    async def _recorded(self) -> None:
+    async def _wait_until_recorded(self) -> None:
         """Wait until the last commit is recorded."""
         recording, self._recording = self._recording, None
         if recording is not None:
