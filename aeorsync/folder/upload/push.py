@@ -325,7 +325,7 @@ class _Push:
                 for one in batch.uploads
             ]
             return msgspec.structs.replace(batch, uploads=uploads)
-        self._refuse(batch, path, error)
+        self._handle_rejection(batch, path, error)
         if batch.delete_at(path):
             self._needed |= folders_above([path])
             left = self._without_needed(left)
@@ -468,7 +468,7 @@ class _Push:
             ledger.forget(paths)
             ledger.journal.cursor = None
 
-    def _refuse(self, batch: CommitBatch, path: str, error: AeorError) -> None:
+    def _handle_rejection(self, batch: CommitBatch, path: str, error: AeorError) -> None:
         self._refused += 1
         delete = batch.delete_at(path)
         self._context.remaining.has_remote_changes = True
