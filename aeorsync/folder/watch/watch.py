@@ -389,7 +389,7 @@ class Watch:
                 case FileChange.WATCHING:
                     self._ready.set()
                 case FileChange.LIMITED:
-                    self._limit()
+                    self._fall_back_to_polling()
                 case FileChange.CHANGED | FileChange.SAVED | FileChange.PLACED:
                     self._writing.pop(path, None)
                     self._since.pop(path, None)
@@ -416,7 +416,7 @@ class Watch:
         else:
             self._unsure.add(path)
 
-    def _limit(self) -> None:
+    def _fall_back_to_polling(self) -> None:
         if not self._is_limited and inotify.available():
             text = _LIMITED.format(poll=self._pace.poll, limit=self._exhausted_limit)
             self._on_problem(Problem("", ProblemReason.DISK, text))
