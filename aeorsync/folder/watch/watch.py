@@ -394,7 +394,7 @@ class Watch:
                     self._writing.pop(path, None)
                     self._since.pop(path, None)
                     self._track_partial_save(kind, path, last)
-                    self._change(path, now)
+                    self._record_change(path, now)
                 case FileChange.WRITING:
                     since = self._since.setdefault(path, now)
                     self._writing[path] = min(now + _STILL_S, since + _MAX_WRITING_S)
@@ -402,7 +402,7 @@ class Watch:
                         # It was made a moment ago, and is not complete.
                         self._paths.discard(path)
                 case FileChange.EVERYTHING:
-                    self._change("", now)
+                    self._record_change("", now)
             last = path
         self._woken.set()
 
@@ -423,7 +423,7 @@ class Watch:
         self._is_limited = True
         self._ready.set()
 
-    def _change(self, path: str, now: float) -> None:
+    def _record_change(self, path: str, now: float) -> None:
         if not self._paths and not self._is_everything:
             self._began = now
         self._last = now
@@ -439,7 +439,7 @@ class Watch:
             del self._writing[path]
             self._since.pop(path, None)
             self._firm.add(path)
-            self._change(path, now)
+            self._record_change(path, now)
 
     def _due(self, now: float) -> float:
         """Return when to report something."""
