@@ -359,11 +359,11 @@ class Watch:
         while True:
             now = self._loop.time()
             self._report_settled(now)
-            if now >= self._due(now):
+            if now >= self._next_report_time(now):
                 return self._pop_changes(now)
             self._woken.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(min([self._due(now), *self._writing.values()])):
+                async with asyncio.timeout_at(min([self._next_report_time(now), *self._writing.values()])):
                     await self._woken.wait()
 
     def written(self) -> Collection[str]:
@@ -441,7 +441,7 @@ class Watch:
             self._firm.add(path)
             self._record_change(path, now)
 
-    def _due(self, now: float) -> float:
+    def _next_report_time(self, now: float) -> float:
         """Return when to report something."""
         rest = self._pace.poll if self._is_limited else self._rescan
         due = self._last_full_scan + rest
