@@ -65,7 +65,7 @@ class Forwarder:
             extensions={"timeout": httpx.Timeout(_IDLE_S, connect=CONNECT_TIMEOUT_S).as_dict()},
         )
         try:
-            response = await (await self._connected(address)).send(request, stream=True)
+            response = await (await self._get_client(address)).send(request, stream=True)
         except httpx.TransportError as error:
             if not self._is_unreachable:  # log once, not for every request
                 self._is_unreachable = True
@@ -83,7 +83,7 @@ class Forwarder:
         finally:
             await response.aclose()
 
-    async def _connected(self, address: str) -> httpx.AsyncClient:
+    async def _get_client(self, address: str) -> httpx.AsyncClient:
         if self._client is None or self._address != address:
             await self.close()
             trust = self._trust() if address.startswith("https:") else _NO_TLS
