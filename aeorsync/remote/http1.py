@@ -159,12 +159,12 @@ class Http1Connection(asyncio.BufferedProtocol):
             async for part in cast("httpx.AsyncByteStream", request.stream):
                 if part:
                     self._write(b"%x\r\n%b\r\n" % (len(part), part) if is_chunked else part)
-                await self._drained(send_s)
+                await self._wait_for_drain(send_s)
                 if self.status >= _FIRST_ERROR_STATUS:
                     return
             if is_chunked:
                 self._write(b"0\r\n\r\n")
-        await self._drained(send_s)
+        await self._wait_for_drain(send_s)
         self._is_sent = not self._is_blocked
 
     def _write(self, data: bytes) -> None:
@@ -175,7 +175,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         if not self._transport.is_closing():
             self._transport.write(data)
 
-    async def _drained(self, send_s: float | None) -> None:
+    async def _wait_for_drain(self, send_s: float | None) -> None:
         """Wait until the peer accepts more data or rejects the request early."""
         while self._is_blocked and self.status < _FIRST_ERROR_STATUS:
             await self._wait(send_s, httpx.WriteTimeout)
