@@ -196,7 +196,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         """Parse the received bytes, or add them to a long body."""
         self.last_received_at = asyncio.get_running_loop().time()
         if self._rest is not None:
-            self._gather(self._rest, nbytes)
+            self._buffer_long_body(self._rest, nbytes)
             return
         if self._parser is None or self._is_complete:
             self.fail(httpx.RemoteProtocolError("the peer sent what nobody asked for"))
@@ -214,7 +214,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._pause()
         self._wake()
 
-    def _gather(self, rest: LongBody, nbytes: int) -> None:
+    def _buffer_long_body(self, rest: LongBody, nbytes: int) -> None:
         rest.note(nbytes)
         if rest.is_due:
             self._flush_long_body()
