@@ -133,7 +133,7 @@ class LivenessCheck:
         exchange = self._exchanges[line] = _Exchange(line, request, self._times, now)
         if self.is_unresponsive:
             exchange.limit_s = self._times.reused_s
-        self._arm(now + (exchange.limit_s or _CHECK_INTERVAL_S))
+        self._schedule_check(now + (exchange.limit_s or _CHECK_INTERVAL_S))
 
     def check_response(self, line: Http1Connection) -> None:
         """Check the status of a response.
@@ -171,7 +171,7 @@ class LivenessCheck:
     def _now_offset(self) -> float:
         return self._clock.now_ms() / 1000 - self._clock.monotonic()
 
-    def _arm(self, at: float) -> None:
+    def _schedule_check(self, at: float) -> None:
         if self._timer is not None:
             if self._timer.when() <= at:
                 return
@@ -196,7 +196,7 @@ class LivenessCheck:
         if suspects and (self._probe_task is None or self._probe_task.done()):
             self._probe_task = asyncio.create_task(self._probe_and_drop(suspects))
         if self._exchanges:
-            self._arm(next_at)
+            self._schedule_check(next_at)
 
     async def _probe_and_drop(self, suspects: list[_Exchange]) -> None:
         """Probe over a new connection, and drop silent connections according to the result."""
