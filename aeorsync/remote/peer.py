@@ -209,7 +209,7 @@ class PeerClient:
         mark = knowledge if isinstance(knowledge, Mark) else None
         takes_inline = held and not lists and self.encoding is Encoding.ZSTD
         path = f"/sync/diff{diff_query(mark, held[0] if held and takes_inline else None)}"
-        frames, _ = await self._page(path, body, headers)
+        frames, _ = await self._fetch_frames(path, body, headers)
         same = None if mark is None or cursor is None else read_same(frames)
         if same is None or mark is None or cursor is None:
             page = read_page(self.address, frames)
@@ -285,7 +285,7 @@ class PeerClient:
         """
         requested = set(names)
         headers = {"Content-Type": IDS_TYPE}
-        frames, size = await self._page("/sync/nodes", b"".join(names), headers)
+        frames, size = await self._fetch_frames("/sync/nodes", b"".join(names), headers)
         return read_nodes(self.address, frames, requested, size)
 
     async def events(
@@ -311,7 +311,7 @@ class PeerClient:
                         yield self._parse(data, shape)
         raise UnavailableError(f"{self.address} ended its event stream")
 
-    async def _page(
+    async def _fetch_frames(
         self, path: str, body: bytes, headers: dict[str, str]
     ) -> tuple[list[Frame], int]:
         """Return all frames of a response, and the memory that they use."""
