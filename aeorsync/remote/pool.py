@@ -186,13 +186,13 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     ) -> Http1Connection:
         try:
             async with asyncio.timeout(seconds):
-                return await self._reach(origin)
+                return await self._connect_direct_or_proxy(origin)
         except TimeoutError as error:
             raise httpx.ConnectTimeout("no connection could be made in time") from error
         except OSError as error:  # TLS included
             raise httpx.ConnectError(_reason(error)) from error
 
-    async def _reach(self, origin: tuple[str, str, int]) -> Http1Connection:
+    async def _connect_direct_or_proxy(self, origin: tuple[str, str, int]) -> Http1Connection:
         if self._proxy is not None and self._proxy.is_fallback:
             try:
                 async with asyncio.timeout(_DIRECT_S):
