@@ -84,7 +84,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
         for path, source in moved.items()
         if not scratch_names.is_set_aside(source.path, path)
     }
-    directories, ids = _directories(root, ledger, plan, renamed)
+    directories, ids = _find_directory_origins(root, ledger, plan, renamed)
     sources: dict[str, MoveSource | None] = {**directories, **moved}
     for upload in files:
         if upload.synced is None or upload.synced.kind is Kind.DIRECTORY:
@@ -171,7 +171,7 @@ def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) ->
     )
 
 
-def _directories(
+def _find_directory_origins(
     root: SafeRoot, ledger: Ledger, plan: Plan, renamed: Collection[str]
 ) -> tuple[dict[str, MoveSource | None], dict[str, int]]:
     """Return the origins of directories, and the IDs of those that replaced synced ones."""
