@@ -184,7 +184,7 @@ def _find_directory_origins(
         if before is not None and before.kind is Kind.DIRECTORY
     }
     now = directory_ids.read_ids(root, synced)
-    refilled = _refilled(ledger, plan, {*dropped, *renamed})
+    refilled = _find_refilled_directories(ledger, plan, {*dropped, *renamed})
     replaced = {
         path: now.get(path, UNKNOWN)
         for path, before in synced.items()
@@ -208,7 +208,7 @@ def _is_replaced(before: int, now: int, *, is_refilled: bool) -> bool:
     return before != now if is_comparable(before, now) else is_refilled
 
 
-def _refilled(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
+def _find_refilled_directories(ledger: Ledger, plan: Plan, gone: Collection[str]) -> set[str]:
     """Return the directories that lose all their entries and get others.
 
     Where the disk cannot tell directories apart, these count as new.
