@@ -165,7 +165,7 @@ class _Push:
     def _batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
         batch, room = CommitBatch(), self._context.request_sizer.request_bytes
-        for change in _changes(self._plan, self._moves, self._large):
+        for change in _group_changes(self._plan, self._moves, self._large):
             is_much = change.size > 0 and batch.size + change.size > room
             if (is_much and batch.count) or batch.count >= MAX_CHANGES:
                 yield batch
@@ -502,7 +502,7 @@ class _Push:
             self._context.report_problem(path, ProblemReason.REFUSED, text)
 
 
-def _changes(
+def _group_changes(
     plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploads
 ) -> Iterator[CommitBatch]:
     """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
