@@ -55,11 +55,11 @@ async def find_missing_chunks(context: PassContext, uploads: Iterable[Upload]) -
     likely has them, and a key that may not query chunks may still refer to these. If they are
     missing, the commit reports it.
     """
-    names = await bridge.run(_unknown, context, list(uploads))
+    names = await bridge.run(_find_unsynced_chunks, context, list(uploads))
     return await context.server.check(sorted(names)) if names else names
 
 
-def _unknown(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
+def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
     """Return the IDs of the chunks that are not part of a synced version."""
     names: set[bytes] = set()
     for upload in uploads:
