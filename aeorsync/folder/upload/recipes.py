@@ -33,7 +33,7 @@ class RecipeSender:
     async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_SIZE}
-        bases = {} if self._is_disabled else await bridge.run(_bases, uploads, large)
+        bases = {} if self._is_disabled else await bridge.run(_find_delta_bases, uploads, large)
         if not bases or not await self._context.server.knows_deltas():
             return list(chunks)
         asked = list(dict.fromkeys(base for some in bases.values() for base in some))
@@ -76,7 +76,7 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
     return names
 
 
-def _bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
+def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
     found: dict[bytes, tuple[bytes, ...]] = {}
     for upload in uploads if wanted else ():
         if upload.content is not None and upload.synced is not None:
