@@ -129,7 +129,7 @@ class Retry:
         # A file name in it may not be UTF-8, which JSON cannot hold.
         reason = self._explain(error).encode(errors="backslashreplace").decode()
         failure = kind(reason, seconds, cause)
-        if self.failure is None or _essence(self.failure) != _essence(failure):
+        if self.failure is None or _normalize_failure(self.failure) != _normalize_failure(failure):
             self.failure = failure
             self._report(failure)
         return seconds
@@ -149,7 +149,7 @@ class Retry:
                 await until_changed()
 
 
-def _essence(failure: Failure) -> tuple[Cause, str]:
+def _normalize_failure(failure: Failure) -> tuple[Cause, str]:
     """Return a failure without the numbers, such as seconds, that differ between attempts."""
     return failure.cause, re.sub(r"\d+", "", failure.reason)
 
