@@ -37,7 +37,7 @@ from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.ignore import Ignore, Selection
 from aeorsync.folder.scan.scan import PRIVATE
-from aeorsync.folder.watch.watch import Skip, Watch, WatchTiming
+from aeorsync.folder.watch.watch import IgnorePredicate, Watch, WatchTiming
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.backoff import backoff
 
@@ -281,7 +281,7 @@ def create_watcher(root: SafeRoot, ledger: Ledger, options: Options, report: Rep
     """Return a watcher for a folder. It starts when entered, and reports its problems."""
     given = Ignore.parse(options.include, options.exclude)
 
-    def rules() -> Skip:
+    def rules() -> IgnorePredicate:
         # The top of a private folder stays watched, so that the removal of its marker is noticed.
         excluded = [at for at, what in ledger.journal.exclusions.all().items() if what != PRIVATE]
         return Selection(root, given.without(excluded)).ignores

@@ -115,7 +115,7 @@ class FileChange(Enum):
 PathEvent: TypeAlias = tuple[FileChange, str]
 
 
-class Skip(Protocol):
+class IgnorePredicate(Protocol):
     """Tests whether a path is ignored."""
 
     def __call__(self, path: str, *, is_folder: bool) -> bool:
@@ -125,7 +125,7 @@ class Skip(Protocol):
 class InotifyFeed:
     """Delivers events of inotify."""
 
-    def __init__(self, root: SafeRoot, rules: Callable[[], Skip]) -> None:
+    def __init__(self, root: SafeRoot, rules: Callable[[], IgnorePredicate]) -> None:
         """Open inotify. ``rules`` loads the current ignore rules, in the thread of `run`.
 
         Raises:
@@ -294,7 +294,7 @@ class Watch:
     def __init__(
         self,
         root: SafeRoot,
-        rules: Callable[[], Skip],
+        rules: Callable[[], IgnorePredicate],
         on_problem: Callable[[Problem], None],
         pace: WatchTiming,
     ) -> None:
