@@ -87,7 +87,7 @@ class Connection:
         self._token_until = 0.0
         trust = _default_trust(address) if trust is None else trust
         try:
-            proxy = None if transport else _proxy(address, is_node=is_node)
+            proxy = None if transport else _select_proxy(address, is_node=is_node)
             self._via_proxy = "" if proxy is None else f" through {proxy}"
             self._client = httpx.AsyncClient(
                 base_url=address,
@@ -304,7 +304,7 @@ class Connection:
             raise UnavailableError(f"{self.address}: {redact(str(error))}") from error
 
 
-def _proxy(address: str, *, is_node: bool) -> Proxy | None:
+def _select_proxy(address: str, *, is_node: bool) -> Proxy | None:
     if not is_node:
         return proxy_for(address)
     try:
