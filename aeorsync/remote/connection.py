@@ -196,7 +196,7 @@ class Connection:
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
-                pieces = _decompressed(response, _paced(response.aiter_raw(), pace))
+                pieces = _decompressed(response, _throttle_stream(response.aiter_raw(), pace))
                 yield Answer(
                     response.status_code, response.headers, self._translate_stream_errors(pieces)
                 )
@@ -321,7 +321,7 @@ def _default_trust(address: str) -> ssl.SSLContext:
     return system_trust()
 
 
-async def _paced(pieces: AsyncIterator[bytes], pace: Pacer | None) -> AsyncIterator[bytes]:
+async def _throttle_stream(pieces: AsyncIterator[bytes], pace: Pacer | None) -> AsyncIterator[bytes]:
     async for piece in pieces:
         if pace is not None:
             await pace(len(piece))
