@@ -139,7 +139,7 @@ def error_from_response(
     may be truncated.
     """
     decoded = _read_body(body)
-    reason = decoded.error or decoded.message or _reason(status, body, location)
+    reason = decoded.error or decoded.message or _fallback_error_reason(status, body, location)
     text = f"{address} answered {status}: {reason}"
     pause = int(wait) if wait.isdecimal() and len(wait) < 6 else None  # noqa: PLR2004
     error: AeorError
@@ -214,7 +214,7 @@ def _read_body(body: bytes) -> _ErrorBody:
     )
 
 
-def _reason(status: int, body: bytes, location: str) -> str:
+def _fallback_error_reason(status: int, body: bytes, location: str) -> str:
     """Return the reason to show for an error response that has none or is a web page."""
     place = _ORIGIN_PATTERN.match(location)
     if place:
