@@ -190,7 +190,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         except TimeoutError as error:
             raise httpx.ConnectTimeout("no connection could be made in time") from error
         except OSError as error:  # TLS included
-            raise httpx.ConnectError(_reason(error)) from error
+            raise httpx.ConnectError(_describe_connect_error(error)) from error
 
     async def _connect_direct_or_proxy(self, origin: tuple[str, str, int]) -> Http1Connection:
         if self._proxy is not None and self._proxy.is_fallback:
@@ -323,7 +323,7 @@ def _origin(url: httpx.URL) -> tuple[str, str, int]:
     return url.scheme, unquote(url.raw_host.decode("ascii")), port
 
 
-def _reason(error: OSError) -> str:
+def _describe_connect_error(error: OSError) -> str:
     """Return why no connection was made, without the numbers and addresses that asyncio adds."""
     if isinstance(error, ConnectionRefusedError):
         return "no server listens there (connection refused)"
