@@ -232,7 +232,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                         failure = error
         finally:
             for task in trying:
-                task.add_done_callback(_drop)
+                task.add_done_callback(_close_late_connection)
                 task.cancel()
         raise failure
 
@@ -332,7 +332,7 @@ def _describe_connect_error(error: OSError) -> str:
     return os.strerror(error.errno)
 
 
-def _drop(task: "asyncio.Task[Http1Connection]") -> None:
+def _close_late_connection(task: "asyncio.Task[Http1Connection]") -> None:
     """Close a connection that was made too late."""
     if not task.cancelled() and task.exception() is None:
         task.result().abort()
