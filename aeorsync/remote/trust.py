@@ -35,7 +35,7 @@ _NO_TLS: Final = frozenset(
 @cache
 def system_trust() -> ssl.SSLContext:
     """Return a context that trusts the system's CAs. It is cached, as loading is slow."""
-    return _lenient(ssl.create_default_context())
+    return _relax_x509_checks(ssl.create_default_context())
 
 
 def load_trust(authorities: Path) -> ssl.SSLContext:
@@ -51,13 +51,13 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
     except OSError as error:
         text = f"--cluster-ca {authorities} cannot be read: {error.strerror}"
         raise StartupError(text, TLS_EXIT_CODE) from error
-    _lenient(trust)
+    _relax_x509_checks(trust)
     known = trust.get_ca_certs()  # excludes any server certificates in the file
     trust.check_hostname = not known or not all(map(_is_cluster_ca, known))
     return trust
 
 
-def _lenient(trust: ssl.SSLContext) -> ssl.SSLContext:
+def _relax_x509_checks(trust: ssl.SSLContext) -> ssl.SSLContext:
     """Accept CAs without a key usage extension, as Python did before 3.13.
 
     Many private CAs lack it, and someone explicitly chose to trust them on this node or machine.
