@@ -59,7 +59,7 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         caller.has_left = True
         future.cancel()
 
-    return await _result(future, on_cancel=leave)
+    return await _await_future(future, on_cancel=leave)
 
 
 def begin(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
@@ -84,7 +84,7 @@ async def await_result(future: Future[T]) -> T:
 
     Raises `UnavailableError` if the future was cancelled, because the node is shutting down.
     """
-    return await _result(future, on_cancel=None)
+    return await _await_future(future, on_cancel=None)
 
 
 def _call_guarding_stop(function: Callable[..., T], args: Sequence[object], named: dict[str, object]) -> T:
@@ -96,7 +96,7 @@ def _call_guarding_stop(function: Callable[..., T], args: Sequence[object], name
         raise RuntimeError(message) from error
 
 
-async def _result(future: Future[T], on_cancel: Callable[[], object] | None) -> T:
+async def _await_future(future: Future[T], on_cancel: Callable[[], object] | None) -> T:
     if future.done() and not future.cancelled():
         return future.result()
     waiter = asyncio.wrap_future(future)
