@@ -85,7 +85,7 @@ class Supervisor:
         failures = 0
         while True:
             began = clock()
-            failure = await _outcome(loop)
+            failure = await _run_and_capture_error(loop)
             if failure is None:
                 return
             if name in self._stopped:
@@ -97,7 +97,7 @@ class Supervisor:
             await asyncio.sleep(pause)
 
 
-async def _outcome(loop: Callable[[], Awaitable[None]]) -> BaseException | None:
+async def _run_and_capture_error(loop: Callable[[], Awaitable[None]]) -> BaseException | None:
     """Run ``loop`` and return its exception, or None if it returned normally."""
     try:
         await loop()
