@@ -130,7 +130,7 @@ def write_once(path: Path, data: bytes, mode: int = 0o600) -> None:
     """
     staged = path.with_name(f".{path.name}.{randomness.token_hex(8)}.tmp")
     try:
-        _stage(staged, data, mode)
+        _write_staged_file(staged, data, mode)
         # Order matters: data, then name, then folder.
         staged.replace(path)
     except BaseException:
@@ -148,7 +148,7 @@ def publish(staged: Path, path: Path) -> None:
     sync_folder(path.parent)
 
 
-def _stage(path: Path, data: bytes, mode: int) -> None:
+def _write_staged_file(path: Path, data: bytes, mode: int) -> None:
     # No other user may open the file before its mode is set.
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     descriptor = os.open(path, flags, 0o600)
