@@ -321,7 +321,9 @@ def _default_trust(address: str) -> ssl.SSLContext:
     return system_trust()
 
 
-async def _throttle_stream(pieces: AsyncIterator[bytes], pace: Pacer | None) -> AsyncIterator[bytes]:
+async def _throttle_stream(
+    pieces: AsyncIterator[bytes], pace: Pacer | None
+) -> AsyncIterator[bytes]:
     async for piece in pieces:
         if pace is not None:
             await pace(len(piece))

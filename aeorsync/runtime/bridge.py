@@ -87,7 +87,9 @@ async def await_result(future: Future[T]) -> T:
     return await _await_future(future, on_cancel=None)
 
 
-def _call_guarding_stop(function: Callable[..., T], args: Sequence[object], named: dict[str, object]) -> T:
+def _call_guarding_stop(
+    function: Callable[..., T], args: Sequence[object], named: dict[str, object]
+) -> T:
     try:
         return function(*args, **named)
     except StopIteration as error:

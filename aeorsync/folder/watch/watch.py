@@ -363,7 +363,9 @@ class Watch:
                 return self._pop_changes(now)
             self._woken.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(min([self._next_report_time(now), *self._writing.values()])):
+                async with asyncio.timeout_at(
+                    min([self._next_report_time(now), *self._writing.values()])
+                ):
                     await self._woken.wait()
 
     def written(self) -> Collection[str]:

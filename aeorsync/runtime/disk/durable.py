@@ -47,7 +47,7 @@ def start_writing(descriptor: int, start: int, size: int) -> None:
     does not wait for the disk, so write errors are still reported by `sync_file`. It does nothing
     on systems without such a call.
     """
-    sync_file_range = _call("sync_file_range")
+    sync_file_range = _find_libc_function("sync_file_range")
     if sync_file_range is not None:
         sync_file_range(descriptor, start, size, _START_WRITING)
 
@@ -107,7 +107,7 @@ def syncfs_reports_errors() -> bool:
     """
     release = re.match(r"(\d+)\.(\d+)", os.uname().release)
     is_new = release is not None and (int(release[1]), int(release[2])) >= _SYNCFS_ERRORS_SINCE
-    return is_new and sys.platform == "linux" and _call("syncfs") is not None
+    return is_new and sys.platform == "linux" and _find_libc_function("syncfs") is not None
 
 
 def append(descriptor: int, data: bytes | bytearray | memoryview) -> None:
@@ -161,7 +161,7 @@ def _write_staged_file(path: Path, data: bytes, mode: int) -> None:
 
 
 def _syncfs(descriptor: int) -> int:
-    call = _call("syncfs")
+    call = _find_libc_function("syncfs")
     if call is None:
         os.sync()
         return 0
@@ -169,7 +169,7 @@ def _syncfs(descriptor: int) -> int:
 
 
 @cache
-def _call(name: str) -> "_NamedFuncPointer | None":
+def _find_libc_function(name: str) -> "_NamedFuncPointer | None":
     """Return a system call that Python does not offer; None where the system lacks it."""
     call: _NamedFuncPointer | None = getattr(ctypes.CDLL(None, use_errno=True), name, None)
     if call is not None and name == "sync_file_range":
