@@ -95,10 +95,10 @@ class PropertySerializer:
             f"{DAV}getcontenttype": _media_type,
             f"{DAV}supportedlock": self._lock_kinds,
             f"{DAV}lockdiscovery": self._locks_at,
-            f"{DAV}quota-available-bytes": lambda one: self._room(one, 0),
-            f"{DAV}quota-used-bytes": lambda one: self._room(one, 1),
-            f"{DAV}quota": lambda one: self._room(one, 0),
-            f"{DAV}quotaused": lambda one: self._room(one, 1),
+            f"{DAV}quota-available-bytes": lambda one: self._quota_bytes(one, 0),
+            f"{DAV}quota-used-bytes": lambda one: self._quota_bytes(one, 1),
+            f"{DAV}quota": lambda one: self._quota_bytes(one, 0),
+            f"{DAV}quotaused": lambda one: self._quota_bytes(one, 1),
             EXECUTABLE: _executable,
         }
 
@@ -149,7 +149,7 @@ class PropertySerializer:
         free = room.spare()
         return free, max(0, room.total() - free)
 
-    def _room(self, resource: Resource, which: int) -> str | None:
+    def _quota_bytes(self, resource: Resource, which: int) -> str | None:
         # Disk usage reveals the activity of other users.
         if not resource.is_folder or not self._access.may(ROOT, Op.CONFIGURE):
             return None
