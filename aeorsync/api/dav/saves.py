@@ -250,7 +250,7 @@ class Client:
 
     # Records
 
-    def _all(self, file: bytes) -> list[Read]:
+    def _all_reads(self, file: bytes) -> list[Read]:
         """Return the records of all programs for a path, the latest first."""
         pending = self._call.node.files.dav_reads.pending.find(self._owner, file)
         return sorted((*pending, *self._table.find(file)), key=lambda one: -one.at_ms)
@@ -259,18 +259,18 @@ class Client:
         return self._last_of(self._file(path))
 
     def _last_of(self, file: bytes) -> Read | None:
-        reads = self._all(file)
+        reads = self._all_reads(file)
         if not reads or (reads[0].removed_ms and not self._is_within(reads[0].removed_ms)):
             return None  # what is there now has nothing to do with the removed file
         return next((one for one in reads if one.program == self._program), reads[0])
 
     def _displaced(self, path: TreePath) -> Displaced | None:
-        found = next((one.displaced for one in self._all(self._file(path))), None)
+        found = next((one.displaced for one in self._all_reads(self._file(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
     def _new(self, file: bytes, seen: Seen, **fields: object) -> Read:
         """Return a record that is later than all others of its path, whatever the clocks say."""
-        at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all(file))])
+        at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all_reads(file))])
         return replace(Read(file, self._program, at_ms, seen), **fields)
 
     def _source(self, path: TreePath, *, names_etag: bool) -> Source | None:
