@@ -111,7 +111,7 @@ class Client:
 
         With ``is_reread``, the content may never reach the program that has the file open.
         """
-        file, seen, reread = self._file(path), self._seen(version), None
+        file, seen, reread = self._path_digest(path), self._seen(version), None
         last = self._last_of(file)
         if last is None:
             return self._new(file, seen)
@@ -169,7 +169,7 @@ class Client:
         displaced, unread = self._displaced(source.path), source.unread[:MAX_OPEN_VERSIONS]
         if unread:
             draft.write_tombstones(tombstone_of(to_key(source.path), one) for one in unread)
-            moved_to = b"" if to is None else self._file(to)
+            moved_to = b"" if to is None else self._path_digest(to)
             displaced = Displaced(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._known(source.read)
         self._table.put(
@@ -195,7 +195,7 @@ class Client:
             self._restore_displaced(draft, path, version, displaced)
             displaced = None
         seen, last = self._seen(version), self._last(path)
-        read = self._new(self._file(path), seen, displaced=displaced)
+        read = self._new(self._path_digest(path), seen, displaced=displaced)
         if last is None or replace(last, at_ms=read.at_ms) != read:
             self._table.put(read)
         return version
@@ -204,12 +204,12 @@ class Client:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
         if source.known:
-            self._table.put(self._new(self._file(to), Seen(source.known, ())))
+            self._table.put(self._new(self._path_digest(to), Seen(source.known, ())))
 
     def record_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
         for path, contents in unread.items():
-            self._allow_deletion(self._file(path), contents)
+            self._allow_deletion(self._path_digest(path), contents)
 
     def save(self, draft: Draft) -> None:
         """Write the changed records."""
@@ -256,7 +256,7 @@ class Client:
         return sorted((*pending, *self._table.find(file)), key=lambda one: -one.at_ms)
 
     def _last(self, path: TreePath) -> Read | None:
-        return self._last_of(self._file(path))
+        return self._last_of(self._path_digest(path))
 
     def _last_of(self, file: bytes) -> Read | None:
         reads = self._all_reads(file)
@@ -265,7 +265,7 @@ class Client:
         return next((one for one in reads if one.program == self._program), reads[0])
 
     def _displaced(self, path: TreePath) -> Displaced | None:
-        found = next((one.displaced for one in self._all_reads(self._file(path))), None)
+        found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
     def _new(self, file: bytes, seen: Seen, **fields: object) -> Read:
@@ -319,7 +319,7 @@ class Client:
         context = version.context
         return Seen(self._content(version), context if len(context) <= MAX_CONTEXT else ())
 
-    def _file(self, path: TreePath) -> bytes:
+    def _path_digest(self, path: TreePath) -> bytes:
         return digest(self._secret, to_key(path))
 
     def _content(self, version: Version) -> bytes:
