@@ -154,13 +154,13 @@ class Client:
         """
         if source.read is None or not source.unread:
             return True
-        return source.read.deletable == self._contents(source.unread, top)
+        return source.read.deletable == self._contents_digest(source.unread, top)
 
     def require_deletable(self, sources: Iterable[Source], top: TreePath) -> None:
         """Raise `UnreadEditError` unless all these files may be deleted; see `is_deletable`."""
         refused = [one for one in sources if not self.is_deletable(one, top)]
         if refused:
-            raise UnreadEditError({one.path: self._contents(one.unread, top) for one in refused})
+            raise UnreadEditError({one.path: self._contents_digest(one.unread, top) for one in refused})
 
     def record_removal(self, draft: Draft, source: Source, to: TreePath | None = None) -> None:
         """Record that a file was just deleted, or moved ``to`` another path."""
@@ -242,7 +242,7 @@ class Client:
                 # With its earlier stamp it loses, so the client finds what it has written.
                 draft.write(path, state, winner.vector, one)
         if displaced.moved_to:
-            self._allow_deletion(displaced.moved_to, self._contents(versions))
+            self._allow_deletion(displaced.moved_to, self._contents_digest(versions))
 
     def _allow_deletion(self, file: bytes, contents: bytes) -> None:
         if (read := self._last_of(file)) is not None:
@@ -298,7 +298,7 @@ class Client:
         if not read.deletable:
             return False
         unread = self._unread(path, entry, self._covered(read, entry))
-        return read.deletable == self._contents(unread)
+        return read.deletable == self._contents_digest(unread)
 
     def _known(self, read: Read) -> Seen:
         """Return the version that the program behind a record has."""
@@ -325,7 +325,7 @@ class Client:
     def _content(self, version: Version) -> bytes:
         return digest(self._secret, version.content.hash)
 
-    def _contents(self, versions: Iterable[Version], top: str = "") -> bytes:
+    def _contents_digest(self, versions: Iterable[Version], top: str = "") -> bytes:
         hashes = sorted({one.content.hash for one in versions})
         return digest(self._secret, b"".join(hashes) + top.encode())
 
