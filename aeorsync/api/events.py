@@ -228,7 +228,7 @@ async def _stream(
         for event in [reader.reset()] if position == _LOST else await reader.past(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
-            events = chain(await reader.news(), reader.cycles(), reader.bulletins())
+            events = chain(await reader.news(), reader.sync_cycle_events(), reader.bulletins())
             if not await watch.may_send():
                 return
             for event in events:
@@ -303,7 +303,7 @@ class _Reader:
         self._position = page.end
         return filter(None, map(self._wanted.choose, page.news))
 
-    def cycles(self) -> list[bytes]:
+    def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
         after, self._cycle = self._cycle, self._node.sync_stats.number
         if after == self._cycle or not self._wanted.is_unrestricted:
