@@ -224,7 +224,7 @@ async def _stream(
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
         reader = _Reader(call, event_filter, position)
-        yield reader.greeting()
+        yield reader.initial_event()
         for event in [reader.reset()] if position == _LOST else await reader.past(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
@@ -256,7 +256,7 @@ class _Reader:
         # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
         self._position = node.repository.head.seq if position is None else position
 
-    def greeting(self) -> bytes:
+    def initial_event(self) -> bytes:
         """Return the first event, or a comment with the position if it is filtered out."""
         if not self._wanted.accepts_pathless("server_ready"):
             return format_position(self._mark())
