@@ -29,11 +29,11 @@ class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 async def draw(call: Call) -> Response:
     """Render text as a QR code. The text is sent in the body because it may be secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)
-    picture = await bridge.run(_drawn, request.text)
+    picture = await bridge.run(_render_qr_svg, request.text)
     return Response(picture, media_type=MEDIA, headers=NO_STORE)
 
 
-def _drawn(text: str) -> bytes:
+def _render_qr_svg(text: str) -> bytes:
     import segno  # noqa: PLC0415  # only needed here
 
     out = BytesIO()
