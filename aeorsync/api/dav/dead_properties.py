@@ -81,7 +81,7 @@ class DeadProperties:
         self.remove_unused(self._index.visit_next(_CHECKED_PER_WRITE))
         with self._index.writing:
             with self._node.tree.view() as view:
-                created = _created(view, path)
+                created = _creation_time(view, path)
             if created is None:
                 raise not_found_error(path)
             old = self._index.get(_name(path, created))
@@ -131,8 +131,8 @@ class DeadProperties:
         for record in records:
             target = _rebased(record, path, to)
             with self._index.writing, self._node.tree.view() as view:
-                created = _created(view, target)
-                has_left = _created(view, record.path) != record.value
+                created = _creation_time(view, target)
+                has_left = _creation_time(view, record.path) != record.value
                 if has_left and created is not None and created != record.value:
                     prepared = self._store.note(_RECORDS.space, _name(target, record.value))
                     if prepared:
@@ -145,7 +145,7 @@ class DeadProperties:
                 continue
             target = _rebased(record, path, to)
             with self._index.writing, self._node.tree.view() as view:
-                created = _created(view, target)
+                created = _creation_time(view, target)
                 data = self._store.note(_RECORDS.space, record.name)
                 if created is not None and data and self.has_room(_cost(target, data)):
                     self._write(target, created, data, self._payer)
@@ -153,7 +153,7 @@ class DeadProperties:
     def remove_unused(self, records: Iterable[Record]) -> None:
         """Remove those of some records whose file or folder is gone."""
         with self._node.tree.view() as view:
-            unused = [one for one in records if _created(view, one.path) != one.value]
+            unused = [one for one in records if _creation_time(view, one.path) != one.value]
         for record in unused:
             with self._index.writing:
                 # In this order: a move ends its reservation only after its commit.
@@ -162,7 +162,7 @@ class DeadProperties:
 
     def _in_use(self, records: Iterable[Record]) -> list[Record]:
         with self._node.tree.view() as view:
-            return [one for one in records if _created(view, one.path) == one.value]
+            return [one for one in records if _creation_time(view, one.path) == one.value]
 
     def _read(self, record: Record) -> Properties:
         return _RECORDS.at(record.name).read(self._store) or {}
@@ -208,7 +208,7 @@ def _rebased(record: Record, path: TreePath, to: TreePath) -> TreePath:
     return TreePath(to + record.path[len(path) :])
 
 
-def _created(view: View, path: TreePath) -> int | None:
+def _creation_time(view: View, path: TreePath) -> int | None:
     """Return the creation time of what is at a path; None if nothing is there."""
     entry = view.live_entry(path)
     if entry is None:
