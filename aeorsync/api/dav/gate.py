@@ -69,7 +69,7 @@ def parse_if(text: str) -> tuple[ConditionList, ...]:
     lists: list[ConditionList] = []
     address, is_negated = "", False
     open_list: list[Condition] | None = None
-    for part in _parts(text):
+    for part in _if_header_tokens(text):
         kind, value = part.lastgroup, part[part.lastgroup or 0]
         if open_list is None:
             if kind == "uri":
@@ -100,7 +100,7 @@ def _check_length(length: int) -> None:
         raise BadRequestError(f"the If header has more than {MAX_HEADER} characters")
 
 
-def _parts(text: str) -> Iterator[re.Match[str]]:
+def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
     at = 0
     while not _END.match(text, at):
         found = _PART.match(text, at)
