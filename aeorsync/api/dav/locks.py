@@ -104,7 +104,7 @@ class Locks:
             if self._has_ended(lock):
                 self._remove_ended(lock)
             elif not (lock.is_shared and is_sharing) and self._applies(lock, path):
-                raise _locked(lock, path)
+                raise _locked_error(lock, path)
 
     def add(self, lock: Lock) -> None:
         """Grant a lock to the caller, if no other conflicts with it; durable on return."""
@@ -186,7 +186,7 @@ class Locks:
             if self._has_ended(other):
                 ended.append(other)
             elif not (new.is_shared and other.is_shared) and self._applies(other, new.path):
-                raise _locked(other, new.path)
+                raise _locked_error(other, new.path)
         for other in ended:
             self._remove_ended(other)
 
@@ -236,7 +236,7 @@ def _entry(lock: Lock) -> IndexEntry[Lock]:
     return IndexEntry(lock.token, lock.path, lock.payer or lock.holder, cost, lock)
 
 
-def _locked(lock: Lock, requested: TreePath) -> LockedError:
+def _locked_error(lock: Lock, requested: TreePath) -> LockedError:
     """Return the error. It never names a path below the requested one, which may be hidden."""
     path = lock.path if is_inside(requested, lock.path) else requested
     return LockedError(f"{path} is locked by another WebDAV client")
