@@ -111,7 +111,7 @@ class Locks:
         self._check_conflicts(lock)  # may be slow, so first run it without the mutex
         with self._index.writing:
             self._check_conflicts(lock)
-            self._make_room(_entry(lock))
+            self._make_room(_to_index_entry(lock))
             self._write(lock)
 
     def refresh(self, token: str, path: TreePath, timeout_s: int) -> Lock | None:
@@ -217,21 +217,21 @@ class Locks:
 
     def _write(self, lock: Lock) -> None:
         _RECORDS.at(lock.token).write(self._node.repository, lock)
-        self._index.put(_entry(lock))
+        self._index.put(_to_index_entry(lock))
 
     def _read_all(self) -> Iterator[IndexEntry[Lock]]:
         for lock in _RECORDS.all(self._node.repository).values():
             if lock.until_ms + FORGOTTEN_MS < self._now_ms:
                 self.remove(lock)
             else:
-                yield _entry(lock)
+                yield _to_index_entry(lock)
 
 
 def _may_change(access: Access, path: TreePath) -> bool:
     return access.may(path, Op.UPDATE) or access.may(path, Op.DELETE)
 
 
-def _entry(lock: Lock) -> IndexEntry[Lock]:
+def _to_index_entry(lock: Lock) -> IndexEntry[Lock]:
     cost = 1 + len(f"{lock.path}{lock.owner}".encode()) // KIB
     return IndexEntry(lock.token, lock.path, lock.payer or lock.holder, cost, lock)
 
