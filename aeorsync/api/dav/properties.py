@@ -112,7 +112,7 @@ class PropertySerializer:
             texts = ((name, self._live[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
         if not request.has_values:
-            return _row(resource, path, map(print_name, [*_default_names(resource), *found]))
+            return _format_response(resource, path, map(print_name, [*_default_names(resource), *found]))
         usual = _default_names(resource) if request.is_usual and request.names else ()
         lacking = []
         for name in request.names:
@@ -126,7 +126,7 @@ class PropertySerializer:
             else:
                 lacking.append(print_name(name))
         first = _default_properties(resource) if request.is_usual else ""
-        return _row(resource, path, [first, *found.values()], lacking)
+        return _format_response(resource, path, [first, *found.values()], lacking)
 
     def _dead_of(self, resource: Resource) -> Properties:
         is_asked = self._question.is_usual or any(
@@ -182,7 +182,7 @@ def print_lock(lock: Lock, now_ms: int, *, with_owner: bool = True) -> str:
     )
 
 
-def _row(
+def _format_response(
     resource: Resource, path: TreePath, found: Iterable[str], lacking: Iterable[str] = ()
 ) -> str:
     address = format_href(path, is_folder=resource.is_folder)
