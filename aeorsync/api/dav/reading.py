@@ -102,7 +102,7 @@ def _respond(call: Call, requested: TreePath) -> tuple[Response, Read | None]:
         path = locate(view, requested, access)
         found = _find(call, view, path)
         if found.visible is None or view.is_folder(found.path):
-            return _page(), None
+            return _folder_page(), None
         version, client = found.visible.winner, Client(call, view)
         headers: Headers = request_headers(call)
         undated = _without_dates(headers)
@@ -138,7 +138,7 @@ def _holds_lock(call: Call, view: View, path: TreePath) -> bool:
     return any(lock.holder == call.caller.owner for lock in Gate(call, view).locks.at(path))
 
 
-def _page() -> Response:
+def _folder_page() -> Response:
     fields = [
         (b"content-type", b"text/html; charset=utf-8"),
         (b"content-length", b"%d" % len(_FOLDER)),
