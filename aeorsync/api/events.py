@@ -89,7 +89,7 @@ class _Filter:
         kinds = query.text("events")
         prefix = query.text("path_prefix")
         return cls(
-            kinds=None if kinds is None else frozenset(map(_kind, kinds.split(","))),
+            kinds=None if kinds is None else frozenset(map(_validate_event_type, kinds.split(","))),
             folder=parse(prefix) if prefix else None,
             positions=permissions.positions_of(call),
         )
@@ -192,7 +192,7 @@ async def listen(call: Call) -> Response:
     return EventStream(_stream(call, event_filter, position, past), keepalive_interval(call))
 
 
-def _kind(text: str) -> str:
+def _validate_event_type(text: str) -> str:
     """Validate and return an event type."""
     kind = text.strip()
     if kind and kind not in (*KINDS, *OF_AEORDB) and not kind.startswith(OF_AEORDB_BEGIN):
