@@ -322,7 +322,7 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
             return None
         move = moved_to(view, path)
         target = msgspec.UNSET if move is None else move.target
-        return _RowItem(row.seq, DELETED, EntryTold(path, _word(row.was), moved_to=target))
+        return _RowItem(row.seq, DELETED, EntryTold(path, _kind_name(row.was), moved_to=target))
     entry = view.entry(row.key)
     visible = None if entry is None else repository.shown(path, visible_versions(entry))
     if visible is None or not visible.is_live:
@@ -338,7 +338,7 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
 def _describe(path: TreePath, version: Version) -> EntryTold:
     return EntryTold(
         path=path,
-        entry_type=_word(version.kind),
+        entry_type=_kind_name(version.kind),
         content_type=version.media_type or None,
         size=version.content.size,
         hash=version.content.hash.hex(),
@@ -379,7 +379,7 @@ def _group(found: Iterable[_RowItem], after: int, now_ms: int, epoch: int) -> It
         yield FileEvent(after, epoch, items[0].kind, now_ms, entries, versions)
 
 
-def _word(kind: int) -> str:
+def _kind_name(kind: int) -> str:
     return Kind(kind).name.lower()
 
 
