@@ -261,7 +261,7 @@ def read_page(repository: Repository, after: int, now_ms: int) -> Page | None:
         if after < head.seq and (not rows or rows[0].seq != after + 1):
             return None
         items = [item for row in rows for item in _row_items(view, repository, row)]
-    news = list(_group(items, after, now_ms, repository.epoch))
+    news = list(_group_into_events(items, after, now_ms, repository.epoch))
     end = rows[-1].seq if rows else after
     if news and end == head.seq:
         news[-1] = replace(news[-1], head=head)
@@ -291,7 +291,7 @@ def read_past(
                 if entry is not None:
                     at_ms = visible_versions(entry).winner.updated
                     items = _row_items(view, repository, row)
-                    events = _group(items, row.seq - 1, at_ms, repository.epoch)
+                    events = _group_into_events(items, row.seq - 1, at_ms, repository.epoch)
                     yield from filter(None, map(choose, reversed(list(events))))
 
 
@@ -362,7 +362,7 @@ def _split_by_size(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
     yield group
 
 
-def _group(found: Iterable[_RowItem], after: int, now_ms: int, epoch: int) -> Iterator[FileEvent]:
+def _group_into_events(found: Iterable[_RowItem], after: int, now_ms: int, epoch: int) -> Iterator[FileEvent]:
     same = (group for _, group in groupby(found, lambda item: item.kind))
     groups = [group for items in same for group in _split_by_size(items)]
     for at, items in enumerate(groups):
