@@ -99,7 +99,7 @@ async def batch(call: Call) -> Json[BatchResults]:
         prepared = await _prepare(
             call, {at: requested[at] for at in labels if at not in steps.done}
         )
-        begun = [_begin(steps, label, prepared.get(label)) for label in labels]
+        begun = [_submit_change(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _result(one) for one in begun])
 
     await in_groups(call, {label: _extent(one) for label, one in requested.items()}, make)
@@ -140,7 +140,7 @@ async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _
     return prepared
 
 
-def _begin(
+def _submit_change(
     steps: Steps[list[Kept]], label: str, prepared: _Prepared | None
 ) -> "Future[list[Kept]] | AeorError":
     """Submit a change to the writer thread. None means an earlier attempt committed it."""
