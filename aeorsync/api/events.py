@@ -89,7 +89,9 @@ class _Filter:
         kinds = query.text("events")
         prefix = query.text("path_prefix")
         return cls(
-            kinds=None if kinds is None else frozenset(map(_validate_event_type, kinds.split(","))),
+            kinds=None
+            if kinds is None
+            else frozenset(map(_validate_event_type, kinds.split(","))),
             folder=parse(prefix) if prefix else None,
             positions=permissions.positions_of(call),
         )

@@ -362,7 +362,9 @@ def _split_by_size(items: Iterable[_RowItem]) -> Iterator[list[_RowItem]]:
     yield group
 
 
-def _group_into_events(found: Iterable[_RowItem], after: int, now_ms: int, epoch: int) -> Iterator[FileEvent]:
+def _group_into_events(
+    found: Iterable[_RowItem], after: int, now_ms: int, epoch: int
+) -> Iterator[FileEvent]:
     same = (group for _, group in groupby(found, lambda item: item.kind))
     groups = [group for items in same for group in _split_by_size(items)]
     for at, items in enumerate(groups):

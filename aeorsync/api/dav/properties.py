@@ -112,7 +112,9 @@ class PropertySerializer:
             texts = ((name, self._live[name](resource)) for name in details)
             found = dead | {name: print_name(name, one) for name, one in texts if one is not None}
         if not request.has_values:
-            return _format_response(resource, path, map(print_name, [*_default_names(resource), *found]))
+            return _format_response(
+                resource, path, map(print_name, [*_default_names(resource), *found])
+            )
         usual = _default_names(resource) if request.is_usual and request.names else ()
         lacking = []
         for name in request.names:

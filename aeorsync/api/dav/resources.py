@@ -224,7 +224,10 @@ def inside(
         if row is None:
             levels.pop()
             continue
-        yield row.path, None if row.path.startswith(HIDDEN) else _visible_resource(view, row, access)
+        yield (
+            row.path,
+            None if row.path.startswith(HIDDEN) else _visible_resource(view, row, access),
+        )
         if is_deep and _is_entered(view, row.path, access):
             levels.append(view.children(row.path))
 
@@ -233,7 +236,9 @@ def _is_entered(view: View, path: TreePath, access: Access) -> bool:
     return view.has_inside(to_key(path)) and access.may_enter(path) and not path.startswith(HIDDEN)
 
 
-def _visible_resource(view: View, row: Child, access: Access, *, may_see: bool = False) -> Resource | None:
+def _visible_resource(
+    view: View, row: Child, access: Access, *, may_see: bool = False
+) -> Resource | None:
     """Return an entry as the client sees it; ``may_see`` where its own path is allowed anyway."""
     version, kind = row.version, row.kind
     if kind != Kind.DIRECTORY and view.has_inside(to_key(row.path)):

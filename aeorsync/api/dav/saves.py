@@ -160,7 +160,9 @@ class Client:
         """Raise `UnreadEditError` unless all these files may be deleted; see `is_deletable`."""
         refused = [one for one in sources if not self.is_deletable(one, top)]
         if refused:
-            raise UnreadEditError({one.path: self._contents_digest(one.unread, top) for one in refused})
+            raise UnreadEditError(
+                {one.path: self._contents_digest(one.unread, top) for one in refused}
+            )
 
     def record_removal(self, draft: Draft, source: Source, to: TreePath | None = None) -> None:
         """Record that a file was just deleted, or moved ``to`` another path."""

@@ -90,7 +90,7 @@ class BatchResults(msgspec.Struct, frozen=True):
 async def batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""
     requested = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
-    _check(list(requested.values()))
+    _validate_batch(list(requested.values()))
     steps = Steps(call, list[Kept])
     await steps.load_results(requested)
     results: list[BatchResult] = []
@@ -112,7 +112,7 @@ def _extent(change: BatchChange) -> Extent:
     return Extent(change.path, change.to)
 
 
-def _check(requested: list[BatchChange]) -> None:
+def _validate_batch(requested: list[BatchChange]) -> None:
     if len(requested) > limits.MAX_BATCH:
         raise TooLargeError(f"a batch has at most {limits.MAX_BATCH} changes; nothing was changed")
     for one in requested:
