@@ -81,7 +81,7 @@ class Follower:
         elif not self._repository.has_feed_since(position.epoch, position.seq):
             self._compare(position)
         elif position.seq < self._repository.head.seq:
-            self._follow(position)
+            self._index_next_changes(position)
         else:
             return self._read_texts(position.seq) or bool(self._worker.call("tidy"))
         return True
@@ -104,7 +104,7 @@ class Follower:
         rows = [_row(key, data) for key, data in items if _is_searchable(key)]
         self._worker.call("put", rows, (), (after, last), msgspec.msgpack.encode(reached))
 
-    def _follow(self, position: Position) -> None:
+    def _index_next_changes(self, position: Position) -> None:
         """Index the next changes from the feed."""
         with self._repository.view() as view:
             # The feed may be ahead of the view's head, so read only changes that the view
