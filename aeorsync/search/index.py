@@ -76,7 +76,7 @@ class Index:
         with self._transaction():
             if span is not None:
                 known = {key for key, _ in rows}
-                gone = [key for key in self._between(*span) if key not in known]
+                gone = [key for key in self._list_keys_between(*span) if key not in known]
             for key in gone:
                 self._remove(key)
             for key, content in rows:
@@ -154,7 +154,7 @@ class Index:
                 self._db.execute("ROLLBACK")
             raise
 
-    def _between(self, after: bytes, upto: bytes | None) -> list[bytes]:
+    def _list_keys_between(self, after: bytes, upto: bytes | None) -> list[bytes]:
         query, values = "SELECT key FROM entries WHERE key > ?", [after]
         if upto is not None:
             query, values = f"{query} AND key <= ?", [after, upto]
