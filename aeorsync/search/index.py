@@ -161,7 +161,7 @@ class Index:
         return [key for [key] in self._db.execute(query, values)]
 
     def _put(self, key: bytes, content: bytes) -> None:
-        text = self._text(content) if content else None
+        text = self._get_or_create_text_id(content) if content else None
         old = self._db.execute("SELECT id, text FROM entries WHERE key = ?", (key,)).fetchone()
         if old is None:
             row = self._db.execute("INSERT INTO entries (key, text) VALUES (?, ?)", (key, text))
@@ -173,7 +173,7 @@ class Index:
             self._queue_for_cleanup(old[1])
             self._db.execute("UPDATE entries SET text = ? WHERE id = ?", (text, old[0]))
 
-    def _text(self, content: bytes) -> int:
+    def _get_or_create_text_id(self, content: bytes) -> int:
         """Return the text ID for a content hash. A new text is queued for extraction."""
         known = self._db.execute("SELECT id FROM texts WHERE hash = ?", (content,)).fetchone()
         if known is not None:
