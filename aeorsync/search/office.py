@@ -189,10 +189,10 @@ class _CompoundFile:
             *further, more = _numbers(self._sector(more)) or [_LAST]
             sectors += further
         self._table = _numbers(b"".join(map(self._sector, sectors[:most])))
-        self._small_table = _numbers(self._large(first_small))
-        entries = list(_ENTRY.iter_unpack(self._large(first_entry)))
+        self._small_table = _numbers(self._read_large_stream(first_small))
+        entries = list(_ENTRY.iter_unpack(self._read_large_stream(first_entry)))
         *_, top, first, _ = entries[0]
-        self._small = self._large(first)
+        self._small = self._read_large_stream(first)
         self._streams: dict[str, tuple[int, int]] = {}
         waiting, seen = [top], {0}
         while waiting:
@@ -208,12 +208,12 @@ class _CompoundFile:
         first, size = self._streams.get(name, (_LAST, 0))
         if size < _SMALL:
             return _chain(self._small, _SMALL_SECTOR, self._small_table, first)[:size]
-        return self._large(first)[:size]
+        return self._read_large_stream(first)[:size]
 
     def _sector(self, number: int) -> bytes:
         return self._data[number * self._size : (number + 1) * self._size]
 
-    def _large(self, first: int) -> bytes:
+    def _read_large_stream(self, first: int) -> bytes:
         return _chain(self._data, self._size, self._table, first)
 
 
