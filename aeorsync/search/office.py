@@ -337,7 +337,7 @@ class _RtfReader:
             if found["brace"]:
                 self._nest(opens=found["brace"] == b"{")
             else:
-                self._control(found["word"] or found["sign"], int(found["number"] or 1))
+                self._handle_control_word(found["word"] or found["sign"], int(found["number"] or 1))
 
     def _nest(self, *, opens: bool) -> None:
         if len(self._outer) > _MAX_NESTING:
@@ -349,7 +349,7 @@ class _RtfReader:
         elif self._outer:
             self._group = self._outer.pop()
 
-    def _control(self, word: bytes, number: int) -> None:
+    def _handle_control_word(self, word: bytes, number: int) -> None:
         group = self._group
         if word in _VISIBLE_GROUPS or word == b"rtf":
             group.is_seen = True
