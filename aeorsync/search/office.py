@@ -363,9 +363,9 @@ class _RtfReader:
         elif word == b"bin":
             self.at += max(0, number)
         else:
-            self._set(word, number)
+            self._apply_setting(word, number)
 
-    def _set(self, word: bytes, number: int) -> None:
+    def _apply_setting(self, word: bytes, number: int) -> None:
         group = self._group
         match word:
             case b"uc":
