@@ -111,12 +111,12 @@ class Background:
         supervisor.start("tasks", partial(node.tasks.serve, runner(node)))
         supervisor.start("timetable", scheduler_loop(node))
         supervisor.start("srv", self.srv.run)
-        purging = await bridge.run(self._purging)
+        purging = await bridge.run(self._create_purge_worker)
         supervisor.start("purges", partial(purge_regularly, node.repository, purging))
         if node.search is not None:
             supervisor.start("search", node.search.run)
 
-    def _purging(self) -> PurgeWorker:
+    def _create_purge_worker(self) -> PurgeWorker:
         """Return the object that carries out this node's part of purges. Blocking."""
         node, texts = self.node, self.settings.data / database.FILE_NAME
         forget_texts = partial(database.remove, texts)
