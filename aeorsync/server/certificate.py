@@ -77,7 +77,7 @@ class OwnCertificate:
 
     def _usable_certificate(self, revoked_until: int) -> NodeCertificate:
         """Return the current certificate if it is usable, or else a newly issued one."""
-        shown = self._shown or self._stored()
+        shown = self._shown or self._load_certificate()
         now, names = datetime.fromtimestamp(self._wall.now_ms() / 1000, UTC), [*self._names()]
         if shown is None:
             secret = randomness.token_bytes(KEY_SIZE)
@@ -94,7 +94,7 @@ class OwnCertificate:
         log.info("certificate made", valid_until=f"{fresh.valid_until:%Y-%m-%d}")
         return fresh
 
-    def _stored(self) -> NodeCertificate | None:
+    def _load_certificate(self) -> NodeCertificate | None:
         """Return the stored certificate, or None if it is missing or not this node's."""
         try:
             stored = self._authority.read(self._file.read_bytes())
