@@ -29,11 +29,11 @@ def is_locked(folder: int) -> bool:
         fcntl.ioctl(folder, _POLICY, policy)
     except OSError:
         return False  # it is not encrypted
-    status = _status(folder, policy) if policy[8] == _SECOND else 0
+    status = _read_key_status(folder, policy) if policy[8] == _SECOND else 0
     return status == _ABSENT or (status != _PRESENT and _needs_key(folder))
 
 
-def _status(folder: int, policy: bytearray) -> int:
+def _read_key_status(folder: int, policy: bytearray) -> int:
     key = bytearray(struct.pack("II", _SECOND, 0) + policy[_IDENTIFIER] + bytes(104))
     try:
         fcntl.ioctl(folder, _KEY_STATUS, key)
