@@ -71,7 +71,7 @@ def _has_local_writer(handle: int) -> bool:
         for number in _numbers(f"{_PROCESSES}/{process}/fd"):
             with suppress(OSError):  # it was closed meanwhile
                 is_it = Path(f"{_PROCESSES}/{process}/fd/{number}").readlink() == wanted
-                if is_it and _writes(process, number):
+                if is_it and _is_open_for_writing(process, number):
                     return True
     return False
 
@@ -82,7 +82,7 @@ def _numbers(folder: str) -> list[str]:
     return []  # the process has exited or belongs to another user
 
 
-def _writes(process: str, number: str) -> bool:
+def _is_open_for_writing(process: str, number: str) -> bool:
     fdinfo = Path(f"{_PROCESSES}/{process}/fdinfo/{number}").read_text(encoding="ascii")
     flags = next(
         (line.split()[1] for line in fdinfo.splitlines() if line.startswith("flags:")), "0"
