@@ -243,7 +243,7 @@ class SafeRoot:
     def mounted(self) -> frozenset[str]:
         """Return the paths inside the folder at which something is mounted now."""
         with suppress(OSError):
-            return mounts.inside(os.readlink(f"/proc/self/fd/{self._handle}"))  # noqa: PTH115
+            return mounts.find_mounts_below(os.readlink(f"/proc/self/fd/{self._handle}"))  # noqa: PTH115
         return frozenset()
 
     def is_on_other_device(self, path: str) -> bool:

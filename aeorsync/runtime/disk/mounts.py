@@ -82,7 +82,7 @@ def physical_location(folder: str) -> tuple[str, str] | None:
     return "", path
 
 
-def inside(folder: str) -> frozenset[str]:
+def find_mounts_below(folder: str) -> frozenset[str]:
     """Return the paths below a folder at which something is mounted, relative to the folder.
 
     The folder is given by its absolute path, without symlinks.
