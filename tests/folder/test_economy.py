@@ -53,7 +53,7 @@ def test_a_new_file_is_opened_once_and_the_mount_table_is_not_read_per_file(
     a: Person, b: Person, opened: list[str]
 ) -> None:
     a.make(*numbered("folder/", 60))
-    with patch.object(mounts, "_rows", wraps=mounts._rows) as read:
+    with patch.object(mounts, "_read_mountinfo", wraps=mounts._read_mountinfo) as read:
         assert a.sync().uploaded == 61
         assert sorted(opened) == numbered("", 60)
         assert read.call_count < 50

@@ -39,7 +39,7 @@ def kind(handle: int) -> str:
     """
     mount = number(handle)
     with suppress(OSError, IndexError):
-        for row in _rows() if mount else ():
+        for row in _read_mountinfo() if mount else ():
             if os.fsdecode(row[0]) == mount:
                 return os.fsdecode(row[row.index(b"-", 6) + 1])
     return ""
@@ -75,7 +75,7 @@ def physical_location(folder: str) -> tuple[str, str] | None:
     finally:
         os.close(handle)
     with suppress(OSError, IndexError):
-        for row in _rows() if mount else ():
+        for row in _read_mountinfo() if mount else ():
             if os.fsdecode(row[0]) == mount:
                 root, point = (os.fsdecode(_ESCAPED.sub(_unescape, part)) for part in row[3:5])
                 return os.fsdecode(row[2]), os.path.normpath(f"{root}/{path[len(point) :]}")
@@ -89,12 +89,12 @@ def find_mounts_below(folder: str) -> frozenset[str]:
     """
     head = os.path.join(folder, "")  # noqa: PTH118 - the root has its slash already
     with suppress(OSError, IndexError):
-        points = (os.fsdecode(_ESCAPED.sub(_unescape, row[4])) for row in _rows())
+        points = (os.fsdecode(_ESCAPED.sub(_unescape, row[4])) for row in _read_mountinfo())
         return frozenset(path[len(head) :] for path in points if path.startswith(head)) - {""}
     return frozenset()
 
 
-def _rows() -> list[list[bytes]]:
+def _read_mountinfo() -> list[list[bytes]]:
     """Return the fields of each mount: ID, parent ID, device, root, mount point and so on."""
     return [line.split(b" ") for line in _MOUNTINFO.read_bytes().splitlines()]
 
