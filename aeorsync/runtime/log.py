@@ -72,10 +72,10 @@ def set_up(
             *_rendered(log_format, colors=target.isatty()),
         ],
     )
-    _route(formatter, target, level)
+    _install_handler(formatter, target, level)
 
 
-def _route(formatter: logging.Formatter, target: TextIO, level: int) -> None:
+def _install_handler(formatter: logging.Formatter, target: TextIO, level: int) -> None:
     handler = logging.StreamHandler(target)
     handler.set_name(HANDLER_NAME)
     handler.setFormatter(formatter)
