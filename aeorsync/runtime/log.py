@@ -69,7 +69,7 @@ def set_up(
         foreign_pre_chain=shared,
         processors=[
             structlog.stdlib.ProcessorFormatter.remove_processors_meta,
-            *_rendered(log_format, colors=target.isatty()),
+            *_build_renderers(log_format, colors=target.isatty()),
         ],
     )
     _install_handler(formatter, target, level)
@@ -94,7 +94,7 @@ def _install_handler(formatter: logging.Formatter, target: TextIO, level: int) -
         logging.getLogger(name).setLevel(max(level, logging.WARNING))
 
 
-def _rendered(log_format: Literal["pretty", "json"], *, colors: bool) -> list[Processor]:
+def _build_renderers(log_format: Literal["pretty", "json"], *, colors: bool) -> list[Processor]:
     if log_format == "json":
         return [structlog.processors.JSONRenderer()]
     console = structlog.dev.ConsoleRenderer(
