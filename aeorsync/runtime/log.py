@@ -57,7 +57,7 @@ def set_up(
         structlog.processors.add_log_level,
         structlog.processors.TimeStamper(fmt="iso", utc=True, key="time"),
         structlog.processors.format_exc_info,
-        _redacted,
+        _redact_event,
     ]
     structlog.configure(
         processors=[*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter],
@@ -105,7 +105,7 @@ def _build_renderers(log_format: Literal["pretty", "json"], *, colors: bool) -> 
     return [_indented, console]
 
 
-def _redacted(
+def _redact_event(
     _logger: object, _method: str, event: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
     """Pass every field through ``redact``; a traceback keeps its lines."""
