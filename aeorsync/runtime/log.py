@@ -102,7 +102,7 @@ def _build_renderers(log_format: Literal["pretty", "json"], *, colors: bool) -> 
         timestamp_key="time",
         exception_formatter=structlog.dev.plain_traceback,
     )
-    return [_indented, console]
+    return [_indent_traceback, console]
 
 
 def _redact_event(
@@ -117,7 +117,7 @@ def _redact_event(
     return event
 
 
-def _indented(
+def _indent_traceback(
     _logger: object, _method: str, event: MutableMapping[str, Any]
 ) -> MutableMapping[str, Any]:
     """Indent a traceback, so that text inside it cannot be mistaken for a log line."""
