@@ -13,18 +13,18 @@ from nacl.pwhash import argon2id
 def hash_password(password: str) -> str:
     """Return the hash of a password, with its salt and the cost of checking it."""
     return argon2id.str(
-        _bytes(password), argon2id.OPSLIMIT_INTERACTIVE, argon2id.MEMLIMIT_INTERACTIVE
+        _encode_password(password), argon2id.OPSLIMIT_INTERACTIVE, argon2id.MEMLIMIT_INTERACTIVE
     ).decode()
 
 
 def verify_password(password: str, stored: str) -> bool:
     """Whether a password matches a stored hash."""
     try:
-        return argon2id.verify(stored.encode(), _bytes(password))
+        return argon2id.verify(stored.encode(), _encode_password(password))
     except (InvalidkeyError, ValueError):
         return False
 
 
-def _bytes(password: str) -> bytes:
+def _encode_password(password: str) -> bytes:
     # Operating systems use different Unicode normalization forms.
     return unicodedata.normalize("NFC", password).encode(errors="replace")
