@@ -46,7 +46,7 @@ def is_exempt(directory: Path | int) -> bool:
     return _has_file(directory, EXEMPTION)
 
 
-def enclosing(path: Path, is_private: Callable[[Path], bool] = is_marked) -> Path | None:
+def find_private_folder(path: Path, is_private: Callable[[Path], bool] = is_marked) -> Path | None:
     """Return the innermost private folder that a path is, or is in; None if there is none.
 
     Symlinks are resolved. The path need not exist.

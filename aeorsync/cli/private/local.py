@@ -31,15 +31,15 @@ def private_folder_test() -> Callable[[Path], bool]:
 def enclosing_private_folder(path: Path) -> Path | None:
     """Return the private folder that a local path is, or is in; None if there is none."""
     with suppress(FileNotFoundError):  # the working directory was deleted
-        return private_marker.enclosing(path, private_folder_test())
+        return private_marker.find_private_folder(path, private_folder_test())
     return None
 
 
 def private_folder_of(source: Path, is_private: Callable[[Path], bool]) -> Path | None:
     """Return the private folder that holds a path's content, or else a symlink's name."""
-    private = private_marker.enclosing(source, is_private)
+    private = private_marker.find_private_folder(source, is_private)
     if private is None and os.path.islink(source):  # noqa: PTH114  # does not raise
-        return private_marker.enclosing(source.parent, is_private)
+        return private_marker.find_private_folder(source.parent, is_private)
     return private
 
 

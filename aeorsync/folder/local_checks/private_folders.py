@@ -77,7 +77,7 @@ class PrivateFolders:
 
     def enclosing(self, path: Path) -> Path | None:
         """Return the innermost private folder that a path is, or is in; None if there is none."""
-        return private_marker.enclosing(path, self.is_private)
+        return private_marker.find_private_folder(path, self.is_private)
 
     def require_outside(self, folder: Path) -> None:
         """Raise `PrivateFolderError` if a directory is a private folder, or is inside one."""
