@@ -36,7 +36,7 @@ def share_arenas() -> bool:
 
     Returns whether the C library supports it.
     """
-    return _set(_M_ARENA_MAX, ARENAS)
+    return _set_malloc_option(_M_ARENA_MAX, ARENAS)
 
 
 def reduce_gc_frequency() -> None:
@@ -59,7 +59,7 @@ def keep_spare() -> bool:
 
     Returns whether the C library supports this.
     """
-    return _set(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set(_M_TRIM_THRESHOLD, TRIM_THRESHOLD)
+    return _set_malloc_option(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set_malloc_option(_M_TRIM_THRESHOLD, TRIM_THRESHOLD)
 
 
 def release_memory(*, also_old: bool = False) -> None:
@@ -94,6 +94,6 @@ def lower_limit(kind: int, maximum: int) -> None:
         resource.setrlimit(kind, (maximum, maximum))
 
 
-def _set(option: int, value: int) -> bool:
+def _set_malloc_option(option: int, value: int) -> bool:
     set_option = getattr(ctypes.CDLL(None), "mallopt", None)
     return set_option is not None and set_option(option, value) == 1
