@@ -158,10 +158,10 @@ def page_text(data: bytes, stated: str | None = None) -> str | None:
     if stated is None and (found := _CHARSET.search(data[:_HEAD])):
         stated = found[1].decode("ascii", "replace")
     source = decode(data, stated)
-    return None if source is None else "".join(_texts(source))
+    return None if source is None else "".join(_extract_html_text(source))
 
 
-def _texts(source: str) -> Iterator[str]:
+def _extract_html_text(source: str) -> Iterator[str]:
     """Yield the text between tags, with line breaks between visually separate words."""
     at = templates = 0
     for found in _MARKUP.finditer(source):
