@@ -196,10 +196,10 @@ def mail_text(data: bytes) -> Iterator[str]:
         if file_name := part.get_filename():
             yield f"{_readable(file_name)}\n"
         elif part.get_content_maintype() == "text":
-            yield f"{_text(part)}\n"
+            yield f"{_extract_mail_part_text(part)}\n"
 
 
-def _text(part: Message) -> str:
+def _extract_mail_part_text(part: Message) -> str:
     content = part.get_payload(decode=True)
     if not isinstance(content, bytes):
         return ""
