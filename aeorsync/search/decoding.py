@@ -192,9 +192,9 @@ def mail_text(data: bytes) -> Iterator[str]:
     for part in mail.walk():
         for name in _HEADERS:
             if value := part[name]:
-                yield f"{_readable(value)}\n"
+                yield f"{_mail_header_text(value)}\n"
         if file_name := part.get_filename():
-            yield f"{_readable(file_name)}\n"
+            yield f"{_mail_header_text(file_name)}\n"
         elif part.get_content_maintype() == "text":
             yield f"{_extract_mail_part_text(part)}\n"
 
@@ -208,7 +208,7 @@ def _extract_mail_part_text(part: Message) -> str:
     return (page_text(content, stated) if is_page else decode(content, stated)) or ""
 
 
-def _readable(value: str) -> str:
+def _mail_header_text(value: str) -> str:
     """Decode a header that contains encoded words such as ``=?utf-8?Q?...?=``."""
     try:
         pieces = decode_header(value)
