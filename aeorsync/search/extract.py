@@ -30,7 +30,7 @@ def read_text(kind: Kind, data: bytes) -> str:
     return plain(_join_truncated(_READERS[kind](data)))[:MAX_TEXT]
 
 
-def _text(data: bytes) -> Iterator[str]:
+def _extract_plain_text(data: bytes) -> Iterator[str]:
     yield _TERMINAL_ESCAPES.sub("", decode(data) or "")
 
 
@@ -52,7 +52,7 @@ def _document(data: bytes) -> Iterator[str]:
     if not head:
         text = "its format is not known"
         raise ValueError(text)
-    return (_page if head.startswith("<") else _text)(data[:MAX_PLAIN])
+    return (_page if head.startswith("<") else _extract_plain_text)(data[:MAX_PLAIN])
 
 
 def _join_truncated(parts: Iterable[str]) -> str:
@@ -95,7 +95,7 @@ def _pdf_pages(data: bytes) -> Iterator[str]:
 
 
 _READERS: Final[dict[Kind, Callable[[bytes], Iterator[str]]]] = {
-    "text": _text,
+    "text": _extract_plain_text,
     "page": _page,
     "mail": mail_text,
     "office": office_text,
