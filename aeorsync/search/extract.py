@@ -34,7 +34,7 @@ def _extract_plain_text(data: bytes) -> Iterator[str]:
     yield _TERMINAL_ESCAPES.sub("", decode(data) or "")
 
 
-def _page(data: bytes) -> Iterator[str]:
+def _extract_html(data: bytes) -> Iterator[str]:
     yield page_text(data) or ""
 
 
@@ -52,7 +52,7 @@ def _document(data: bytes) -> Iterator[str]:
     if not head:
         text = "its format is not known"
         raise ValueError(text)
-    return (_page if head.startswith("<") else _extract_plain_text)(data[:MAX_PLAIN])
+    return (_extract_html if head.startswith("<") else _extract_plain_text)(data[:MAX_PLAIN])
 
 
 def _join_truncated(parts: Iterable[str]) -> str:
@@ -96,7 +96,7 @@ def _pdf_pages(data: bytes) -> Iterator[str]:
 
 _READERS: Final[dict[Kind, Callable[[bytes], Iterator[str]]]] = {
     "text": _extract_plain_text,
-    "page": _page,
+    "page": _extract_html,
     "mail": mail_text,
     "office": office_text,
     "document": _document,
