@@ -38,7 +38,7 @@ def _extract_html(data: bytes) -> Iterator[str]:
     yield page_text(data) or ""
 
 
-def _document(data: bytes) -> Iterator[str]:
+def _extract_document(data: bytes) -> Iterator[str]:
     """Read a doc, rtf or ppt file by its content, since such files often hold other formats."""
     if data.startswith(COMPOUND):
         return old_office_text(data)
@@ -69,7 +69,7 @@ def _sheets(data: bytes) -> Iterator[str]:
     from python_calamine import CalamineWorkbook  # noqa: PLC0415  # optional dependency
 
     if not data.startswith((COMPOUND, b"PK")):  # banks and shops export HTML or text as sheets
-        yield from _document(data)
+        yield from _extract_document(data)
         return
     book = CalamineWorkbook.from_filelike(BytesIO(data))
     for name in book.sheet_names:
@@ -99,7 +99,7 @@ _READERS: Final[dict[Kind, Callable[[bytes], Iterator[str]]]] = {
     "page": _extract_html,
     "mail": mail_text,
     "office": office_text,
-    "document": _document,
+    "document": _extract_document,
     "sheet": _sheets,
     "pdf": _pdf_pages,
 }
