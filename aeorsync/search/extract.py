@@ -65,7 +65,7 @@ def _join_truncated(parts: Iterable[str]) -> str:
     return "".join(found)[:MAX_TEXT]
 
 
-def _sheets(data: bytes) -> Iterator[str]:
+def _extract_spreadsheet(data: bytes) -> Iterator[str]:
     from python_calamine import CalamineWorkbook  # noqa: PLC0415  # optional dependency
 
     if not data.startswith((COMPOUND, b"PK")):  # banks and shops export HTML or text as sheets
@@ -100,6 +100,6 @@ _READERS: Final[dict[Kind, Callable[[bytes], Iterator[str]]]] = {
     "mail": mail_text,
     "office": office_text,
     "document": _extract_document,
-    "sheet": _sheets,
+    "sheet": _extract_spreadsheet,
     "pdf": _pdf_pages,
 }
