@@ -75,10 +75,10 @@ def _extract_spreadsheet(data: bytes) -> Iterator[str]:
     for name in book.sheet_names:
         yield f"{name}\n"
         for row in book.get_sheet_by_name(name).iter_rows():
-            yield " ".join(_cell(value) for value in row if value != "") + "\n"
+            yield " ".join(_format_cell(value) for value in row if value != "") + "\n"
 
 
-def _cell(value: object) -> str:
+def _format_cell(value: object) -> str:
     """Format a cell value for display: 12, not 12.0."""
     return str(int(value)) if isinstance(value, float) and value.is_integer() else str(value)
 
