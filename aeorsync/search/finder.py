@@ -113,7 +113,7 @@ class Finder:
         self._question = question
         self._in_names = [word.in_names() for word in question.words]
         self._in_texts = [word.in_texts() for word in question.words]
-        self._hints = _all(hints(question.folder, question.access))
+        self._hints = _join_with_and(hints(question.folder, question.access))
 
     def page(
         self, place: SearchCursor, limit: int
@@ -150,7 +150,7 @@ class Finder:
     def _names(self, before: int) -> Iterator[tuple[int, SearchMatch]]:
         if not before or self._question.looks == "content":
             return
-        words = _all(word.name_query() for word in self._question.words)
+        words = _join_with_and(word.name_query() for word in self._question.words)
         bindings = f"{words} AND {self._hints}" if self._hints else words
         for number, key in self._index.execute(_NAMES, (bindings, before)):
             score = self._name_score(key)
@@ -220,7 +220,7 @@ class Finder:
         return name_score(key.rpartition(b"\0")[2].decode(), self._in_names)
 
 
-def _all(expressions: Iterable[str]) -> str:
+def _join_with_and(expressions: Iterable[str]) -> str:
     return " AND ".join(f"({one})" for one in dict.fromkeys(expressions))
 
 
