@@ -122,12 +122,12 @@ def office_text(data: bytes) -> Iterator[str]:
     """
     with ZipFile(BytesIO(data)) as archive:
         parts = [found for name in archive.namelist() if (found := _PARTS.fullmatch(name))]
-        for part in sorted(parts, key=_order):
+        for part in sorted(parts, key=_part_sort_key):
             with archive.open(part[0]) as file:
                 yield from _paragraphs(file)
 
 
-def _order(part: re.Match[str]) -> tuple[bool, int, bool, str]:
+def _part_sort_key(part: re.Match[str]) -> tuple[bool, int, bool, str]:
     """Return the sort key of a part: the body first, and each slide before its notes."""
     return "document" not in part[0], int(part[1] or 0), "notes" in part[0], part[0]
 
