@@ -207,21 +207,21 @@ class _CompoundFile:
         """Return a stream; empty if there is none of that name."""
         first, size = self._streams.get(name, (_LAST, 0))
         if size < _SMALL:
-            return _chain(self._small, _SMALL_SECTOR, self._small_table, first)[:size]
+            return _read_sector_chain(self._small, _SMALL_SECTOR, self._small_table, first)[:size]
         return self._read_large_stream(first)[:size]
 
     def _sector(self, number: int) -> bytes:
         return self._data[number * self._size : (number + 1) * self._size]
 
     def _read_large_stream(self, first: int) -> bytes:
-        return _chain(self._data, self._size, self._table, first)
+        return _read_sector_chain(self._data, self._size, self._table, first)
 
 
 def _numbers(data: bytes) -> list[int]:
     return list(struct.unpack_from(f"<{len(data) // 4}I", data))
 
 
-def _chain(data: bytes, size: int, table: Sequence[int], number: int) -> bytes:
+def _read_sector_chain(data: bytes, size: int, table: Sequence[int], number: int) -> bytes:
     """Concatenate the sectors of a stream. ``table`` maps each sector to the next one."""
     sectors: list[bytes] = []
     while number < len(table) and len(sectors) * size < len(data):
