@@ -8,7 +8,7 @@ from typing import Final
 from aeorsync.search.decoding import decode, mail_text, page_text
 from aeorsync.search.kinds import MAX_PLAIN, Kind
 from aeorsync.search.office import COMPOUND, office_text, old_office_text, rich_text
-from aeorsync.search.words import plain
+from aeorsync.search.words import normalize_text
 
 MAX_TEXT: Final = 1_000_000
 """The maximum number of characters extracted. Only the start of a longer file is searchable."""
@@ -27,7 +27,7 @@ def read_text(kind: Kind, data: bytes) -> str:
     types.
     """
     # Normalization can expand one character to eighteen.
-    return plain(_join_truncated(_READERS[kind](data)))[:MAX_TEXT]
+    return normalize_text(_join_truncated(_READERS[kind](data)))[:MAX_TEXT]
 
 
 def _extract_plain_text(data: bytes) -> Iterator[str]:

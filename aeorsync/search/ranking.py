@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.search.words import Word, fold, fold_name, plain
+from aeorsync.search.words import Word, fold, fold_name, normalize_text
 
 MAX_SNIPPET_CHARS: Final = 200
 """The maximum length of a snippet, in characters."""
@@ -71,7 +71,7 @@ def has_all(text: str, patterns: Sequence[re.Pattern[str]]) -> bool:
 
 def name_snippet(name: str, words: Sequence[Word]) -> Snippet:
     """Return a name as a snippet, with the positions of its matches."""
-    shown = plain(name)
+    shown = normalize_text(name)
     patterns = [word.in_names() for word in words]
     return Snippet(shown, _match_spans(fold(shown), patterns))
 

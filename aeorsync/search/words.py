@@ -81,7 +81,7 @@ def _folded(char: str) -> str:
 _FOLDING: Final = _Folding()
 
 
-def plain(text: str) -> str:
+def normalize_text(text: str) -> str:
     """Return a text in Unicode normal form NFKC.
 
     Invisible characters are removed. So are accents that do not compose with a letter, such as
@@ -113,7 +113,7 @@ def _is_joined(char: str) -> bool:
 
 
 def fold(text: str) -> str:
-    """Fold the case and accents of a `plain` text, preserving its length."""
+    """Fold the case and accents of a `normalize_text` text, preserving its length."""
     return text.translate(_FOLDING)
 
 
@@ -135,7 +135,7 @@ def _expand_letter_pairs(folded: str) -> str:
 
 def fold_name(name: str) -> str:
     """Return the words of a name with one space between them."""
-    return _expand_letter_pairs(" ".join(fold(plain(name)).split()))
+    return _expand_letter_pairs(" ".join(fold(normalize_text(name)).split()))
 
 
 def name_tokens(key: bytes) -> str:
@@ -263,7 +263,7 @@ def parse_query(text: str) -> tuple[Word, ...]:
     if len(text) > MAX_QUERY_CHARS:
         raise BadRequestError(f"q has more than {MAX_QUERY_CHARS} characters")
     found: dict[Word, None] = {}
-    for phrase, word in _PARTS.findall(plain(text).translate(_QUOTES)):
+    for phrase, word in _PARTS.findall(normalize_text(text).translate(_QUOTES)):
         folded = fold_name(phrase or word)
         if folded and phrase:
             found[Word(folded, "phrase")] = None

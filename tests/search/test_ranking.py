@@ -15,7 +15,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import fold, parse_query, plain, spaced
+from aeorsync.search.words import fold, parse_query, normalize_text, spaced
 
 
 def score(name: str, words: str) -> float | None:
@@ -44,7 +44,7 @@ def test_text_score_increases_with_word_frequency() -> None:
 
 
 def marked(text: str, words: str) -> list[str]:
-    found = text_snippet(plain(text), [word.in_texts() for word in parse_query(words)])
+    found = text_snippet(normalize_text(text), [word.in_texts() for word in parse_query(words)])
     assert len(found.text) <= MAX_SNIPPET_CHARS
     assert "\n" not in found.text
     return [found.text[start : start + length] for start, length in found.places]
@@ -83,7 +83,7 @@ def test_match_positions_are_within_the_text(text: str, words: str) -> None:
         question = parse_query(words)
     except Exception:  # noqa: BLE001  # no words
         return
-    found = text_snippet(plain(text), [word.in_texts() for word in question])
+    found = text_snippet(normalize_text(text), [word.in_texts() for word in question])
     end = 0
     for start, length in found.places:
         assert end <= start < start + length <= len(found.text)
@@ -104,7 +104,7 @@ def test_a_text_has_the_words_that_the_index_finds_in_it(text: str, asked: str) 
         words = parse_query(asked)
     except BadRequestError:
         return
-    kept = plain(text)
+    kept = normalize_text(text)
     index = sqlite3.connect(":memory:")
     index.execute("CREATE VIRTUAL TABLE words USING fts5 (tokens, tokenize='ascii')")
     index.execute("INSERT INTO words VALUES (?)", (spaced(fold(kept)),))

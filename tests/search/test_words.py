@@ -13,7 +13,7 @@ from aeorsync.search.words import (
     fold_name,
     name_tokens,
     parse_query,
-    plain,
+    normalize_text,
     spaced,
 )
 
@@ -167,10 +167,10 @@ def test_every_part_of_a_name_finds_it(name: str, data: st.DataObject) -> None:
 )
 def test_a_text_is_searched_by_whole_words(text: str, word: str, *, is_there: bool) -> None:
     [one] = parse_query(word)
-    found = one.in_texts().search(fold(plain(text)))
+    found = one.in_texts().search(fold(normalize_text(text)))
     assert (found is not None) == is_there
     # The index sees the same words in the same order.
-    tokens = f" {' '.join(spaced(fold(plain(text))).split())} "
+    tokens = f" {' '.join(spaced(fold(normalize_text(text))).split())} "
     wanted = one.text_query().split('"')[1].strip()
     wanted = " ".join(wanted.split())
     end = "" if one.form == "start" else " "
