@@ -15,7 +15,7 @@ import zstandard
 from aeorsync.search.database import Counts, PendingText, State, open_writer, text_of
 from aeorsync.search.extract import read_text
 from aeorsync.search.kinds import KINDS, Kind, missing
-from aeorsync.search.words import fold, name_tokens, spaced
+from aeorsync.search.words import fold, name_tokens, separate_words
 
 HEAD: Final = 2000
 """Characters at the beginning of a text that are read to rank it."""
@@ -115,7 +115,7 @@ class Index:
             )
             if found.strip():
                 self._db.execute(
-                    "INSERT INTO words (rowid, tokens) VALUES (?, ?)", (text, spaced(fold(found)))
+                    "INSERT INTO words (rowid, tokens) VALUES (?, ?)", (text, separate_words(fold(found)))
                 )
 
     def fail(self, text: int, reason: str, state: int = State.FAILED) -> None:
@@ -203,6 +203,6 @@ class Index:
         if (found := text_of(*row)).strip():
             self._db.execute(
                 "INSERT INTO words (words, rowid, tokens) VALUES ('delete', ?, ?)",
-                (text, spaced(fold(found))),
+                (text, separate_words(fold(found))),
             )
         self._db.execute("DELETE FROM texts WHERE id = ?", (text,))

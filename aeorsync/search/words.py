@@ -117,7 +117,7 @@ def fold(text: str) -> str:
     return text.translate(_FOLDING)
 
 
-def spaced(folded: str) -> str:
+def separate_words(folded: str) -> str:
     """Return a folded text in its indexed form, with spaces around all words."""
     return (
         folded
@@ -205,7 +205,7 @@ class Word(msgspec.Struct, frozen=True):
 
     def text_query(self) -> str:
         """Return the index expression for texts that contain the term."""
-        return f'"{spaced(self.text)}"{" *" if self.form == "start" else ""}'
+        return f'"{separate_words(self.text)}"{" *" if self.form == "start" else ""}'
 
     def in_names(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded names."""
@@ -214,7 +214,7 @@ class Word(msgspec.Struct, frozen=True):
 
     def in_texts(self) -> re.Pattern[str]:
         """Return the pattern that matches this term in folded texts."""
-        words = spaced(self.text).split()
+        words = separate_words(self.text).split()
         ends = self.form != "start" and not _SINGLE_CHAR_TOKEN.match(words[-1])
         return _pattern(words, " *", begins=not _SINGLE_CHAR_TOKEN.match(words[0]), ends=ends)
 

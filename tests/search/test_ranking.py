@@ -15,7 +15,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import fold, parse_query, normalize_text, spaced
+from aeorsync.search.words import fold, parse_query, normalize_text, separate_words
 
 
 def score(name: str, words: str) -> float | None:
@@ -107,7 +107,7 @@ def test_a_text_has_the_words_that_the_index_finds_in_it(text: str, asked: str) 
     kept = normalize_text(text)
     index = sqlite3.connect(":memory:")
     index.execute("CREATE VIRTUAL TABLE words USING fts5 (tokens, tokenize='ascii')")
-    index.execute("INSERT INTO words VALUES (?)", (spaced(fold(kept)),))
+    index.execute("INSERT INTO words VALUES (?)", (separate_words(fold(kept)),))
     query = " AND ".join(word.text_query() for word in words)
     found = index.execute("SELECT 1 FROM words WHERE words MATCH ?", (query,)).fetchall()
     index.close()

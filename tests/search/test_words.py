@@ -14,7 +14,7 @@ from aeorsync.search.words import (
     name_tokens,
     parse_query,
     normalize_text,
-    spaced,
+    separate_words,
 )
 
 
@@ -170,7 +170,7 @@ def test_a_text_is_searched_by_whole_words(text: str, word: str, *, is_there: bo
     found = one.in_texts().search(fold(normalize_text(text)))
     assert (found is not None) == is_there
     # The index sees the same words in the same order.
-    tokens = f" {' '.join(spaced(fold(normalize_text(text))).split())} "
+    tokens = f" {' '.join(separate_words(fold(normalize_text(text))).split())} "
     wanted = one.text_query().split('"')[1].strip()
     wanted = " ".join(wanted.split())
     end = "" if one.form == "start" else " "
