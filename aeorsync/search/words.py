@@ -148,7 +148,7 @@ def name_tokens(key: bytes) -> str:
     text = f"_{folded.replace(' ', '_')}_"
     parts = {text[at : at + size] for size in (2, 3) for at in range(len(text) - size + 1)}
     tokens = parts | set(_SINGLE_CHAR_TOKEN.findall(folded))
-    return " ".join((*sorted(tokens), *_folders(above), at_token(key)))
+    return " ".join((*sorted(tokens), *_folder_tokens(above), at_token(key)))
 
 
 def part_tokens(outline: bytes) -> set[str]:
@@ -162,7 +162,7 @@ def part_tokens(outline: bytes) -> set[str]:
 
 
 @lru_cache(maxsize=1024)
-def _folders(key: bytes) -> tuple[str, ...]:
+def _folder_tokens(key: bytes) -> tuple[str, ...]:
     """Return the location tokens for the contents of a folder, including its ancestors."""
     names = key.split(b"\0") if key else []
     places = [in_token(b"\0".join(names[:count])) for count in range(1, len(names) + 1)]
