@@ -59,7 +59,9 @@ def keep_spare() -> bool:
 
     Returns whether the C library supports this.
     """
-    return _set_malloc_option(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set_malloc_option(_M_TRIM_THRESHOLD, TRIM_THRESHOLD)
+    return _set_malloc_option(_M_MMAP_THRESHOLD, MMAP_THRESHOLD) and _set_malloc_option(
+        _M_TRIM_THRESHOLD, TRIM_THRESHOLD
+    )
 
 
 def release_memory(*, also_old: bool = False) -> None:

@@ -234,7 +234,9 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
     bounds = access.bounds(Op.READ)
     if ROOT not in bounds:
         within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
-        yield _join_with_or([*within, *(way for path in bounds for way in _ancestor_expressions(path))])
+        yield _join_with_or(
+            [*within, *(way for path in bounds for way in _ancestor_expressions(path))]
+        )
     for rules in access.layers:
         looks = set(_rule_expressions(rules))
         if "" not in looks and len(looks) <= _MAX_HINT_ALTERNATIVES:

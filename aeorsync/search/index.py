@@ -115,7 +115,8 @@ class Index:
             )
             if found.strip():
                 self._db.execute(
-                    "INSERT INTO words (rowid, tokens) VALUES (?, ?)", (text, separate_words(fold(found)))
+                    "INSERT INTO words (rowid, tokens) VALUES (?, ?)",
+                    (text, separate_words(fold(found))),
                 )
 
     def fail(self, text: int, reason: str, state: int = State.FAILED) -> None:

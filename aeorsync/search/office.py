@@ -337,7 +337,9 @@ class _RtfReader:
             if found["brace"]:
                 self._nest(opens=found["brace"] == b"{")
             else:
-                self._handle_control_word(found["word"] or found["sign"], int(found["number"] or 1))
+                self._handle_control_word(
+                    found["word"] or found["sign"], int(found["number"] or 1)
+                )
 
     def _nest(self, *, opens: bool) -> None:
         if len(self._outer) > _MAX_NESTING:

@@ -82,7 +82,7 @@ class Worker:
             result, refusal = msgspec.msgpack.decode(answer)
             if refusal is not None:
                 raise UnavailableError(f"the search index cannot be written: {refusal}")
-            self._file = self._file or _identity(self.path)
+            self._file = self._file or _file_identity(self.path)
             return result
 
     def stop(self) -> str:
@@ -118,7 +118,7 @@ class Worker:
 
         The next call restarts it.
         """
-        if self._file is not None and _identity(self.path) != self._file:
+        if self._file is not None and _file_identity(self.path) != self._file:
             self.stop()
             self._file = None
 
@@ -147,7 +147,7 @@ class Worker:
         return self._process
 
 
-def _identity(path: Path) -> tuple[int, int] | None:
+def _file_identity(path: Path) -> tuple[int, int] | None:
     try:
         found = path.stat()
     except FileNotFoundError:

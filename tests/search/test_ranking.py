@@ -15,7 +15,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import fold, parse_query, normalize_text, separate_words
+from aeorsync.search.words import fold, normalize_text, parse_query, separate_words
 
 
 def score(name: str, words: str) -> float | None:

@@ -12,8 +12,8 @@ from aeorsync.search.words import (
     fold,
     fold_name,
     name_tokens,
-    parse_query,
     normalize_text,
+    parse_query,
     separate_words,
 )
 
