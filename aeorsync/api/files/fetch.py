@@ -199,7 +199,7 @@ FetchedFiles = dict[str, Annotated[Any, _any_of(FetchedFile, FailedItem)]]
 
 
 @dataclass(frozen=True, slots=True)
-class _Planned:
+class _PlannedItem:
     """One item, and the bytes to send for it."""
 
     item: FetchItem
@@ -219,7 +219,7 @@ class _Failed:
     error: AeorError
 
 
-_Plan = list[_Planned | _Failed]
+_Plan = list[_PlannedItem | _Failed]
 
 
 @dataclass(slots=True)
@@ -329,7 +329,7 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
 
 def _plan_item(
     view: View, tree: Revision, caller: Caller, item: FetchItem, scan_budget: _ScanBudget
-) -> _Planned:
+) -> _PlannedItem:
     path = paths.parse(item.path)
     found = resolve.find(view, path, access=caller.access)
     if found.entry is None or found.visible is None or found.kind != Kind.FILE:
@@ -344,7 +344,7 @@ def _plan_item(
     most = stop if item.max_bytes is None else start + item.max_bytes
     if item.range.mode == "json_pointer" and most < stop:
         raise TooLargeError(f"the value in {path} is over {item.max_bytes} bytes")
-    return _Planned(item, path, found.entry, version, start, min(stop, most), most < stop)
+    return _PlannedItem(item, path, found.entry, version, start, min(stop, most), most < stop)
 
 
 def _span(
@@ -467,7 +467,7 @@ def _failure(failed: _Failed, name: str | int | msgspec.UnsetType) -> FailedItem
     return FailedItem(failed.item.path, error.status, error.message, error.code, name)
 
 
-def _fetched(node: Node, planned: _Planned) -> FetchedItem:
+def _fetched(node: Node, planned: _PlannedItem) -> FetchedItem:
     item, version = planned.item, planned.version
     span = item.range
     if span.mode in {"full", "bytes"}:
@@ -493,7 +493,7 @@ def _fetched(node: Node, planned: _Planned) -> FetchedItem:
 
 
 def _with_content(
-    reader: GeneratedBody, planned: _Planned, metadata: bytes
+    reader: GeneratedBody, planned: _PlannedItem, metadata: bytes
 ) -> Generator[bytes, None, None]:
     """Yield an encoded object, with ``content`` and ``lossy`` added as its last fields."""
     yield metadata[:-1] + b',"content":"'
@@ -505,7 +505,7 @@ def _with_content(
     yield b'","lossy":' + _encode(is_lossy) + b"}"
 
 
-def _bytes(reader: GeneratedBody, planned: _Planned) -> Iterator[bytes]:
+def _bytes(reader: GeneratedBody, planned: _PlannedItem) -> Iterator[bytes]:
     content, span = planned.version.content, planned.item.range
     if span.mode == "json_pointer":
         document = b"".join(reader.read(content))
