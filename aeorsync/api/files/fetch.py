@@ -339,7 +339,7 @@ def _plan_item(
         raise StaleError(f"{path} no longer matches content_hash; read it again")
     if item.max_bytes is not None and item.max_bytes < 0:
         raise BadRequestError("max_bytes must not be negative")
-    start, stop = _span(tree, path, version, item.range, scan_budget)
+    start, stop = _span_offsets(tree, path, version, item.range, scan_budget)
     # A truncated JSON value would be invalid, so it is rejected instead.
     most = stop if item.max_bytes is None else start + item.max_bytes
     if item.range.mode == "json_pointer" and most < stop:
@@ -347,7 +347,7 @@ def _plan_item(
     return _PlannedItem(item, path, found.entry, version, start, min(stop, most), most < stop)
 
 
-def _span(
+def _span_offsets(
     tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget
 ) -> tuple[int, int]:
     """Return the offsets at which a part of a file begins and ends.
