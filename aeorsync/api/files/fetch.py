@@ -365,13 +365,13 @@ def _span_offsets(
             f"the range of {path} must begin at 0 or later, and not end before", size
         )
     if span.mode == "lines":
-        return _lines(tree, path, version, span, scan_budget)
+        return _line_offsets(tree, path, version, span, scan_budget)
     if span.start > size:
         raise BadRangeError(f"the range begins after the end of {path}", size)
     return span.start, min(end, size)
 
 
-def _lines(
+def _line_offsets(
     tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget
 ) -> tuple[int, int]:
     """Return the offsets of the lines ``span.start`` to ``span.end``."""
