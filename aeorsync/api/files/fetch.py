@@ -358,7 +358,7 @@ def _span_offsets(
     if span.mode == "full":
         return 0, size
     if span.mode == "json_pointer":
-        return 0, len(_value(tree, path, version, span, scan_budget))
+        return 0, len(_json_pointer_value(tree, path, version, span, scan_budget))
     end = size if span.end is None else span.end
     if not 0 <= span.start <= end:
         raise BadRangeError(
@@ -407,7 +407,7 @@ def _offset_after_lines(data: bytes, lines: int) -> int:
     return high
 
 
-def _value(
+def _json_pointer_value(
     tree: Revision, path: TreePath, version: Version, span: Span, scan_budget: _ScanBudget
 ) -> bytes:
     """Return the value in a JSON document that the pointer names."""
