@@ -259,7 +259,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         node, partial(call.run_queued if is_long else bridge.run, planning)
     )
     reader = GeneratedBody(node)
-    made = _files(node, reader, plan) if request.items is None else _list(node, reader, plan)
+    made = _stream_paths_response(node, reader, plan) if request.items is None else _list(node, reader, plan)
     return StreamingResponse(stream_in_threads(made), media_type="application/json")
 
 
@@ -422,7 +422,7 @@ def _json_pointer_value(
 # Responding
 
 
-def _files(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, None, None]:
+def _stream_paths_response(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, None, None]:
     """Yield the response to ``paths``: an object with one field per path."""
     before = b"{"
     for planned in plan:
