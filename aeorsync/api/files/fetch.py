@@ -457,7 +457,7 @@ def _stream_items_response(node: Node, reader: GeneratedBody, plan: _Plan) -> Ge
             item = planned.item
             yield _encode(_failure(planned, item.path if item.id is None else item.id))
         else:
-            yield from _with_content(reader, planned, _encode(_fetched(node, planned)))
+            yield from _with_content(reader, planned, _encode(_to_fetched_item(node, planned)))
     has_errors = any(isinstance(planned, _Failed) for planned in plan)
     yield b'],"has_errors":' + _encode(has_errors) + b"}"
 
@@ -467,7 +467,7 @@ def _failure(failed: _Failed, name: str | int | msgspec.UnsetType) -> FailedItem
     return FailedItem(failed.item.path, error.status, error.message, error.code, name)
 
 
-def _fetched(node: Node, planned: _PlannedItem) -> FetchedItem:
+def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
     item, version = planned.item, planned.version
     span = item.range
     if span.mode in {"full", "bytes"}:
