@@ -498,14 +498,14 @@ def _with_content(
     """Yield an encoded object, with ``content`` and ``lossy`` added as its last fields."""
     yield metadata[:-1] + b',"content":"'
     if planned.item.encoding == "base64":
-        yield from _as_base64(_bytes(reader, planned))
+        yield from _as_base64(_read_item_bytes(reader, planned))
         is_lossy = False
     else:
-        is_lossy = yield from _as_text(_bytes(reader, planned))
+        is_lossy = yield from _as_text(_read_item_bytes(reader, planned))
     yield b'","lossy":' + _encode(is_lossy) + b"}"
 
 
-def _bytes(reader: GeneratedBody, planned: _PlannedItem) -> Iterator[bytes]:
+def _read_item_bytes(reader: GeneratedBody, planned: _PlannedItem) -> Iterator[bytes]:
     content, span = planned.version.content, planned.item.range
     if span.mode == "json_pointer":
         document = b"".join(reader.read(content))
