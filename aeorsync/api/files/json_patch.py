@@ -92,7 +92,7 @@ async def merge(call: Call) -> Json[FileReply]:
 async def _try_merge(
     call: Call, upload: UploadRequest, patch: bytes, depth: int
 ) -> Json[FileReply]:
-    old = await bridge.run(_find, call.node.tree, upload, call.caller.access)
+    old = await bridge.run(_find_original, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.share(call.caller.payer) as share:
         content = await _merged(call, upload, old, share, patch, depth)
     operation = _operation(upload, old, content, call.caller.access)
@@ -118,7 +118,7 @@ async def _merged(
     )
 
 
-def _find(tree: Revision, upload: UploadRequest, access: Access) -> _Original:
+def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Original:
     """Find the document to patch. Blocking.
 
     Raises:

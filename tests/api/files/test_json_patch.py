@@ -125,7 +125,7 @@ def test_patch_is_retried_after_a_concurrent_write(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store(call, '{"a":1}')
-    found = json_patch._find
+    found = json_patch._find_original
     writes = iter([b'{"a":2}', b'{"a":3}'])
 
     def find_and_be_overtaken(*arguments: object) -> object:
@@ -134,7 +134,7 @@ def test_patch_is_retried_after_a_concurrent_write(
             repositories.put(call.repository, "/settings.json", data)
         return old
 
-    monkeypatch.setattr(json_patch, "_find", find_and_be_overtaken)
+    monkeypatch.setattr(json_patch, "_find_original", find_and_be_overtaken)
     assert patch(call, '{"b":1}').status_code == 200
     assert call.json("GET", URL) == {"a": 3, "b": 1}
 
