@@ -112,7 +112,7 @@ async def _merged(
         # Reserve memory for the original and the patched document.
         share.take(_COPIES * old.version.content.size)
         document = await with_recovery(node, _read, node.tree, old.version.content)
-    work = partial(_patched, patch, depth, node.repository, document)
+    work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (
         call.run_queued(work) if len(patch) + len(document or b"") > _LONG else bridge.run(work)
     )
@@ -171,7 +171,7 @@ def _to_utf8_json(text: bytes, what: str) -> bytes:
     return plain
 
 
-def _patched(patch: bytes, depth: int, repository: Repository, document: bytes | None) -> Content:
+def _patch_and_store(patch: bytes, depth: int, repository: Repository, document: bytes | None) -> Content:
     """Patch the document and store the result; ``document`` is None to create it. Blocking."""
     if document is not None:
         try:
