@@ -269,7 +269,7 @@ def list_folder(
 
         def page(view: View, most: int | None = None) -> Listing:
             rows = chosen(view, _rows(view, folder, options, start, most))
-            part, last = paging.take_page(rows, lambda row: _within(folder, row.path))
+            part, last = paging.take_page(rows, lambda row: _relative_path(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
         return page_response(node, view, page, paging.limit + SHORT, (share, access))
@@ -300,11 +300,11 @@ def _start(folder: TreePath, after: str) -> bytes:
     if after.startswith("/"):
         if not paths.is_inside(TreePath(after), folder):
             raise BadRequestError(f"after is not a path in {folder}")
-        after = _within(folder, TreePath(after))
+        after = _relative_path(folder, TreePath(after))
     return key_of(f"{folder}/{after}") if after.strip("/") else b""
 
 
-def _within(folder: TreePath, path: TreePath) -> str:
+def _relative_path(folder: TreePath, path: TreePath) -> str:
     """Return a path relative to a folder that contains it."""
     return path.removeprefix(folder).removeprefix("/")
 
