@@ -106,19 +106,19 @@ def search_locally(
     ``after`` is ``next`` from the previous page, or None or empty for the first page.
     """
     positions = FeedPositions(node.seal_secret, request.access)
-    start = positions.open_sealed(_purpose(node), after, SearchCursor) if after else SearchCursor()
+    start = positions.open_sealed(_cursor_purpose(node), after, SearchCursor) if after else SearchCursor()
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
     page = index.read(partial(_page, node, request, request.question(node), start))
     items, place = page or ([], None)
     return SearchReply(
         items=items,
-        next=None if place is None else positions.seal(_purpose(node), place),
+        next=None if place is None else positions.seal(_cursor_purpose(node), place),
         indexed=index.indexed if request.access.is_everything else float(index.was_whole),
     )
 
 
-def _purpose(node: Node) -> bytes:
+def _cursor_purpose(node: Node) -> bytes:
     """Return the encryption purpose of page cursors. Each node has its own index."""
     return b"search %d" % node.member.node_id
 
