@@ -167,7 +167,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     found = await bridge.run(survey, repository, path, old_versions=request.old_versions)
     earlier = await bridge.run(_unpurged, call.node, path)
     if request.dry_run:
-        return json_response(_purged(path, found, earlier, None))
+        return json_response(_build_purge_reply(path, found, earlier, None))
     if request.seen not in {None, mark_of(found.seen)}:
         raise changed_since(path)
     name = randomness.token_hex(8)
@@ -182,7 +182,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     )
     return await call.commit(
         lambda by: repository.commit(operation, by, alone=True),
-        lambda _: json_response(_purged(path, found, earlier, name)),
+        lambda _: json_response(_build_purge_reply(path, found, earlier, name)),
     )
 
 
@@ -204,7 +204,7 @@ def _unpurged(node: Node, path: TreePath) -> list[UnpurgedPath]:
         ]
 
 
-def _purged(
+def _build_purge_reply(
     path: TreePath, found: PurgeSurvey, earlier: list[UnpurgedPath], name: str | None
 ) -> PurgedReply:
     return PurgedReply(
