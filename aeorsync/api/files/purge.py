@@ -242,14 +242,14 @@ def _states(
                     purged_at=one.written.updated,
                     author=node.files.authors.of(one.written),
                     entries=last - first,
-                    nodes=[_node(node, one, at, at in linked) for at in affected],
+                    nodes=[_node_purge_state(node, one, at, at in linked) for at in affected],
                     old_versions=one.current is not None,
                 )
             )
     return PurgesReply(items)
 
 
-def _node(node: Node, one: Purge, node_id: int, is_linked: bool) -> PurgingNode:  # noqa: FBT001
+def _node_purge_state(node: Node, one: Purge, node_id: int, is_linked: bool) -> PurgingNode:  # noqa: FBT001
     left = one.left.get(node_id)
     is_silent = left is None and node.wall.now_ms() - one.written.updated > SILENT_MS
     return PurgingNode(
