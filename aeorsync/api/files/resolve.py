@@ -49,7 +49,7 @@ def find(
     path = requested_path
     passed = {path}
     while len(passed) <= MAX_LINK_HOPS + 1:
-        found = _at(view, requested_path, path, folder=folder)
+        found = _entry_at(view, requested_path, path, folder=folder)
         if not _may_read(view, found, access):
             raise not_found_error(requested_path)
         if not follow or found.visible is None or found.kind != Kind.SYMLINK:
@@ -66,7 +66,7 @@ def find(
     raise BadRequestError(f"{requested_path} leads through more than {MAX_LINK_HOPS} symlinks")
 
 
-def _at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -> ResolvedEntry:
+def _entry_at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -> ResolvedEntry:
     entry = view.live_entry(path)
     visible = visible_versions(entry) if entry is not None else None
     is_leaf = visible is not None and visible.winner.kind != Kind.DIRECTORY
