@@ -206,7 +206,7 @@ async def _search_all_nodes(
         if isinstance(found, str)
     }
     replies = [own, *(found for found in peer_results if not isinstance(found, str))]
-    best = _merged([reply.items for reply in replies])
+    best = _merge_ranked_lists([reply.items for reply in replies])
     return SearchReply(
         items=await node.limits.walks.run(
             partial(_visible_matches, node, search_request, best), call.share.owner
@@ -247,7 +247,7 @@ async def _search_peer(remote: PeerClient, body: NodeSearch) -> SearchReply | st
         await remote.close()
 
 
-def _merged(lists: Sequence[Sequence[Match]]) -> list[Match]:
+def _merge_ranked_lists(lists: Sequence[Sequence[Match]]) -> list[Match]:
     """Merge ranked lists, best first. Each path uses its match from the first list with it."""
     scores: dict[str, float] = {}
     first: dict[str, Match] = {}
