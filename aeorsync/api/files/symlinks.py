@@ -127,14 +127,14 @@ def check_target(path: TreePath, target: str) -> Content:
     data = target.encode()
     if not 1 <= len(data) <= MAX_TARGET:
         raise BadRequestError(f"target must be 1 to {MAX_TARGET} bytes long")
-    if paths.is_system(_resolved(path, target)):
+    if paths.is_system(_resolve_target(path, target)):
         raise NotFoundError(f"not found: {target}")
     if paths.resolve_link(path, target) == path:
         raise BadRequestError("a symlink cannot point at itself")
     return Content(content_hash(data), len(data))
 
 
-def _resolved(path: TreePath, target: str) -> str:
+def _resolve_target(path: TreePath, target: str) -> str:
     """Return the path that a target leads to, which may be in the system namespace.
 
     ``..`` at the root stays at the root.
