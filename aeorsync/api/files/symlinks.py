@@ -87,7 +87,7 @@ async def get(call: Call) -> Json[LinkReply]:
     """Get a symlink without following it."""
     path = call.path
     permissions.require(call, path, Op.READ, _no_symlink(path).message)
-    entry = await bridge.run(_live, call.node, path)
+    entry = await bridge.run(_read_live_entry, call.node, path)
     version = None if entry is None else visible_versions(entry).winner
     if entry is None or version is None or version.kind != Kind.SYMLINK:
         raise _no_symlink(path)
@@ -152,7 +152,7 @@ def _no_symlink(path: TreePath) -> NotFoundError:
     return NotFoundError(f"no symlink at {path}")
 
 
-def _live(node: Node, path: TreePath) -> Entry | None:
+def _read_live_entry(node: Node, path: TreePath) -> Entry | None:
     with node.tree.view() as view:
         return view.live_entry(path)
 
