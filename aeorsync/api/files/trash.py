@@ -97,7 +97,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     path = paths.parse(text or "/")
     if paging is not None:
         return await walk_response(call, partial(_page, call.node, path, name, paging, access))
-    return await walk_response(call, partial(_deleted, call.node, path, name, limit or 0, access))
+    return await walk_response(call, partial(_list_deleted, call.node, path, name, limit or 0, access))
 
 
 @routes.add(
@@ -154,7 +154,7 @@ def _exists(node: Node, path: TreePath, access: rules.Access) -> bool:
     return False
 
 
-def _deleted(
+def _list_deleted(
     node: Node, path: TreePath, name: str, limit: int, access: rules.Access
 ) -> DeletedListing:
     total = 0
