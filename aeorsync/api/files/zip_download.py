@@ -227,7 +227,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, GeneratedBody(call.node))
     fields = {
-        "Content-Disposition": print_attachment(f"{_title(chosen)}.zip"),
+        "Content-Disposition": print_attachment(f"{_archive_name(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
     }
     return StreamingResponse(stream_in_threads(made), headers=fields, media_type="application/zip")
@@ -244,7 +244,7 @@ def _distinct(texts: Sequence[str]) -> list[TreePath]:
     return list(dict.fromkeys(map(paths.parse, texts)))
 
 
-def _title(chosen: list[TreePath]) -> str:
+def _archive_name(chosen: list[TreePath]) -> str:
     """Return the name of the only path, or of the folder that contains all paths."""
     inside = {paths.parent(path) for path in chosen}
     one = chosen[0] if len(chosen) == 1 else inside.pop() if len(inside) == 1 else paths.ROOT
