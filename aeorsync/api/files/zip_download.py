@@ -321,7 +321,7 @@ def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[b
     pieces = reader.read(version.content)
     head = next(pieces, b"")
     # This private name exists in all Python versions. A public name was added in 3.13.
-    info._compresslevel = _level(version, head)  # type: ignore[attr-defined]  # noqa: SLF001
+    info._compresslevel = _compression_level(version, head)  # type: ignore[attr-defined]  # noqa: SLF001
     return info, chain((head,), pieces)
 
 
@@ -335,7 +335,7 @@ def _mode(version: Version | None) -> int:
     return kind | version.mode
 
 
-def _level(version: Version, head: bytes) -> int:
+def _compression_level(version: Version, head: bytes) -> int:
     """Return the compression level: 0 if the type or a sample shows there is no gain."""
     sample = head[:_SAMPLE]
     if version.content.size > MIB and len(zlib.compress(sample, _FAST_LEVEL)) >= len(sample):
