@@ -306,7 +306,7 @@ def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None
 def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[bytes]]:
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else visible_versions(decode_entry(member.data)).winner
-    time = _time(0 if version is None else version.mtime)
+    time = _zip_timestamp(0 if version is None else version.mtime)
     info = ZipInfo(member.name, time.timetuple()[:6])
     info.extra = _UNIX_TIME.pack(b"UT", 5, 1, int(time.timestamp()))
     info.external_attr = _mode(version) << 16
@@ -345,7 +345,7 @@ def _compression_level(version: Version, head: bytes) -> int:
     return _STORED if is_packed else _FAST_LEVEL
 
 
-def _time(mtime_ns: int) -> datetime:
+def _zip_timestamp(mtime_ns: int) -> datetime:
     return datetime.fromtimestamp(min(max(mtime_ns // _NS, _FIRST_S), _LAST_S), UTC)
 
 
