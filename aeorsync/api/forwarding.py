@@ -70,7 +70,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
     """
     _learn_origin(node, scope)
     try:
-        address = await _address(node, endpoint, scope)
+        address = await _leader_address(node, endpoint, scope)
     except UnavailableError:
         if endpoint.is_for_pages:
             return StreamingResponse(_empty_stream(), media_type=_EVENTS)
@@ -80,7 +80,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
     return ForwardedResponse(node, address, is_for_pages=endpoint.is_for_pages)
 
 
-async def _address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
+async def _leader_address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
     """Return the leader's address, or None if this process can handle the request."""
     await node.caretaker.catch_up()
     address = node.caretaker.address
