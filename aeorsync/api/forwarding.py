@@ -125,7 +125,7 @@ class ForwardedResponse(Response):
         """Forward the request and stream the response back."""
         query = scope["query_string"]
         path = scope["raw_path"] + (b"?" + query if query else b"")
-        fields, body = [*_fields(self._node, scope)], Request(scope, receive).stream()
+        fields, body = [*_forwarded_headers(self._node, scope)], Request(scope, receive).stream()
         sent = self._node.forwarder.send(self._address, scope["method"], path, fields, body)
         async with AsyncExitStack() as stack:
             try:
@@ -154,7 +154,7 @@ async def _empty_stream() -> AsyncIterator[bytes]:
     await asyncio.sleep(_SILENCE_S)
 
 
-def _fields(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
+def _forwarded_headers(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
     """Yield the headers of the request to the leader."""
     for field in scope["headers"]:
         if field[0] not in {_ORIGIN, _ID}:
