@@ -161,7 +161,7 @@ def _forwarded_headers(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]
             yield field
     host, _ = scope.get("client") or ("", 0)
     yield _ID, scope["request_id"]
-    yield _ORIGIN, _signed(node, scope["scheme"], host)
+    yield _ORIGIN, _sign_origin(node, scope["scheme"], host)
 
 
 def _learn_origin(node: Node, scope: Scope) -> None:
@@ -170,12 +170,12 @@ def _learn_origin(node: Node, scope: Scope) -> None:
         if name == _ORIGIN:
             scheme, _, rest = value.decode("latin-1").partition(" ")
             host, _, _ = rest.rpartition(" ")
-            if compare_digest(value, _signed(node, scheme, host)):
+            if compare_digest(value, _sign_origin(node, scheme, host)):
                 scope["scheme"], scope["client"] = scheme, (host, 0) if host else None
                 scope["is_forwarded"] = True
 
 
-def _signed(node: Node, scheme: str, host: str) -> bytes:
+def _sign_origin(node: Node, scheme: str, host: str) -> bytes:
     origin = f"{scheme} {host}".encode()
     key = blake3(node.seal_secret, derive_key_context=_CONTEXT).digest()
     return origin + b" " + blake3(origin, key=key).hexdigest().encode()

@@ -11,7 +11,7 @@ from unittest.mock import patch
 import httpx
 import pytest
 
-from aeorsync.api.forwarding import _signed
+from aeorsync.api.forwarding import _sign_origin
 from aeorsync.api.web.cors import Cors
 from aeorsync.core.auth.codes import Code
 from aeorsync.remote.invitations import redeem_invitation
@@ -121,7 +121,7 @@ async def test_leader_receives_the_client_address_and_rejects_a_forged_one(
     assert (await afar.post("/console/session", json={"link": "no"})).status_code == 401
     assert list(node.limits.address_logins._times) == ["192.0.2.7"]
 
-    real = _signed(node, "https", "192.0.2.7")
+    real = _sign_origin(node, "https", "192.0.2.7")
     for value in (real.replace(b".7", b".8"), b"https 192.0.2.8", b"", b"1"):
         both.client.headers["X-AeorSync-Forwarded"] = value.decode()
         for one in (both.caretaker, both.other):

@@ -259,7 +259,11 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         node, partial(call.run_queued if is_long else bridge.run, planning)
     )
     reader = GeneratedBody(node)
-    made = _stream_paths_response(node, reader, plan) if request.items is None else _stream_items_response(node, reader, plan)
+    made = (
+        _stream_paths_response(node, reader, plan)
+        if request.items is None
+        else _stream_items_response(node, reader, plan)
+    )
     return StreamingResponse(stream_in_threads(made), media_type="application/json")
 
 
@@ -422,7 +426,9 @@ def _json_pointer_value(
 # Responding
 
 
-def _stream_paths_response(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, None, None]:
+def _stream_paths_response(
+    node: Node, reader: GeneratedBody, plan: _Plan
+) -> Generator[bytes, None, None]:
     """Yield the response to ``paths``: an object with one field per path."""
     before = b"{"
     for planned in plan:
@@ -447,7 +453,9 @@ def _stream_paths_response(node: Node, reader: GeneratedBody, plan: _Plan) -> Ge
     yield b"{}" if before == b"{" else b"}"
 
 
-def _stream_items_response(node: Node, reader: GeneratedBody, plan: _Plan) -> Generator[bytes, None, None]:
+def _stream_items_response(
+    node: Node, reader: GeneratedBody, plan: _Plan
+) -> Generator[bytes, None, None]:
     """Yield the response to ``items``: an object with a list."""
     yield b'{"items":['
     for at, planned in enumerate(plan):

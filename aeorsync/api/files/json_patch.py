@@ -171,7 +171,9 @@ def _to_utf8_json(text: bytes, what: str) -> bytes:
     return plain
 
 
-def _patch_and_store(patch: bytes, depth: int, repository: Repository, document: bytes | None) -> Content:
+def _patch_and_store(
+    patch: bytes, depth: int, repository: Repository, document: bytes | None
+) -> Content:
     """Patch the document and store the result; ``document`` is None to create it. Blocking."""
     if document is not None:
         try:

@@ -106,7 +106,11 @@ def search_locally(
     ``after`` is ``next`` from the previous page, or None or empty for the first page.
     """
     positions = FeedPositions(node.seal_secret, request.access)
-    start = positions.open_sealed(_cursor_purpose(node), after, SearchCursor) if after else SearchCursor()
+    start = (
+        positions.open_sealed(_cursor_purpose(node), after, SearchCursor)
+        if after
+        else SearchCursor()
+    )
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
     page = index.read(partial(_page, node, request, request.question(node), start))

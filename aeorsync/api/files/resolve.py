@@ -66,7 +66,9 @@ def find(
     raise BadRequestError(f"{requested_path} leads through more than {MAX_LINK_HOPS} symlinks")
 
 
-def _entry_at(view: View, requested_path: TreePath, path: TreePath, *, folder: bool) -> ResolvedEntry:
+def _entry_at(
+    view: View, requested_path: TreePath, path: TreePath, *, folder: bool
+) -> ResolvedEntry:
     entry = view.live_entry(path)
     visible = visible_versions(entry) if entry is not None else None
     is_leaf = visible is not None and visible.winner.kind != Kind.DIRECTORY

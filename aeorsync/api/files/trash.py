@@ -97,7 +97,9 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     path = paths.parse(text or "/")
     if paging is not None:
         return await walk_response(call, partial(_page, call.node, path, name, paging, access))
-    return await walk_response(call, partial(_list_deleted, call.node, path, name, limit or 0, access))
+    return await walk_response(
+        call, partial(_list_deleted, call.node, path, name, limit or 0, access)
+    )
 
 
 @routes.add(
