@@ -30,7 +30,7 @@ class ResetWatcher:
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._probing = self._loop.call_later(PROBE_SECONDS, self._probe, cycle)
-        self._checking = self._check_in(_CHECK_SECONDS)
+        self._checking = self._schedule_check(_CHECK_SECONDS)
 
     def cancel(self) -> None:
         """Stop watching; the connection has ended."""
@@ -42,9 +42,9 @@ class ResetWatcher:
         if may_probe and not self._transport.is_closing():
             self._transport.write(CONTINUE)
             self._checking.cancel()
-            self._checking = self._check_in(_CHECK_SECONDS)
+            self._checking = self._schedule_check(_CHECK_SECONDS)
 
-    def _check_in(self, seconds: float) -> asyncio.TimerHandle:
+    def _schedule_check(self, seconds: float) -> asyncio.TimerHandle:
         return self._loop.call_later(seconds, self._check, seconds)
 
     def _check(self, pause: float) -> None:
@@ -55,4 +55,4 @@ class ResetWatcher:
         if wire.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._transport.abort()
         else:
-            self._checking = self._check_in(min(2 * pause, _LONGEST_PAUSE_SECONDS))
+            self._checking = self._schedule_check(min(2 * pause, _LONGEST_PAUSE_SECONDS))
