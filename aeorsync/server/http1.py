@@ -346,7 +346,7 @@ class BoundedProtocol(HttpToolsProtocol):
             sender.delay_continue()
             scope["extensions"] = {
                 socket_writer.EXTENSION: sender.outlets,
-                long_body.EXTENSION: self._lending,
+                long_body.EXTENSION: self._bind_memory_budget,
             }
             try:
                 await app(scope, receive, sender)
@@ -360,7 +360,7 @@ class BoundedProtocol(HttpToolsProtocol):
         super()._start_asgi_task(cycle, cast("Any", serve))
 
     @contextmanager
-    def _lending(self, lender: long_body.BodyMemoryBudget) -> Iterator[None]:
+    def _bind_memory_budget(self, lender: long_body.BodyMemoryBudget) -> Iterator[None]:
         """Implement `runtime.long_body.BudgetBinder`."""
         self._lend(lender)
         try:
