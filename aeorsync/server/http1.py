@@ -362,14 +362,14 @@ class BoundedProtocol(HttpToolsProtocol):
     @contextmanager
     def _bind_memory_budget(self, lender: long_body.BodyMemoryBudget) -> Iterator[None]:
         """Implement `runtime.long_body.BudgetBinder`."""
-        self._lend(lender)
+        self._set_memory_budget(lender)
         try:
             yield
         finally:
             if self._lender is lender:  # else the next request has begun
-                self._lend(None)
+                self._set_memory_budget(None)
 
-    def _lend(self, lender: long_body.BodyMemoryBudget | None) -> None:
+    def _set_memory_budget(self, lender: long_body.BodyMemoryBudget | None) -> None:
         self._lender = lender
         if self._long_body is not None:
             self._long_body.borrow(lender)
