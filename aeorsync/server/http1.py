@@ -339,7 +339,7 @@ class BoundedProtocol(HttpToolsProtocol):
                 return {"type": "http.request", "body": bytes(body), "more_body": True}
             return message
 
-        sender = Sender(cycle, receive, self._leave)
+        sender = Sender(cycle, receive, self._close_after_request)
         self._running, self._sender = cycle, sender
 
         async def serve(scope: Any, *_: object) -> None:  # noqa: ANN401 - passed on
@@ -441,7 +441,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self.transport.close()
         self._watch_sending()
 
-    def _leave(self) -> None:
+    def _close_after_request(self) -> None:
         """Close once the rest of an answered request has arrived, or after a timeout."""
         if self.transport.is_closing():
             return  # a timer would keep the connection in memory
