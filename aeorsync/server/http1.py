@@ -605,7 +605,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             if not self._rest.left:
                 self._end()
             elif not self._owes:
-                self._grow()
+                self._grow_buffer()
         elif self._timer is None:
             self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
 
@@ -614,7 +614,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._save()
         self._lender = lender
 
-    def _grow(self) -> None:
+    def _grow_buffer(self) -> None:
         """Switch to a large buffer, if the memory budget allows."""
         lender = self._lender
         if lender is not None and not lender.should_save and lender.try_take(BUFFER_COST):
