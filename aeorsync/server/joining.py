@@ -156,11 +156,11 @@ class Joiner:
             join_settings = msgspec.structs.replace(
                 self.settings, join=address, join_token=token, merge=merge
             )
-            return await self._enter(join_settings, dial, remote, request)
+            return await self._join_remote_cluster(join_settings, dial, remote, request)
         finally:
             await remote.close()
 
-    async def _enter(
+    async def _join_remote_cluster(
         self, join_settings: Settings, dial: Dial, remote: PeerClient, request: JoiningRequest
     ) -> JoiningReply:
         """Join the cluster of the other node."""
