@@ -132,7 +132,7 @@ class Sender:
     @asynccontextmanager
     async def outlets(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
         """Implement `runtime.socket_writer.SocketWriterProvider`, if the length is known."""
-        outlet = await self._outlet(is_light=is_light)
+        outlet = await self._open_socket_writer(is_light=is_light)
         if outlet is None:
             yield None
             return
@@ -144,7 +144,7 @@ class Sender:
             Sender._is_lent = Sender._is_lent and is_light
             self._cycle.expected_content_length -= outlet.sent
 
-    async def _outlet(self, *, is_light: bool) -> SocketWriter | None:
+    async def _open_socket_writer(self, *, is_light: bool) -> SocketWriter | None:
         transport = self._cycle.transport
         if not self._may_lend(is_light=is_light):
             return None
