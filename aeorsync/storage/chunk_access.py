@@ -81,7 +81,7 @@ class ReadableChunks:
         rest = [name for name in ids if name not in found]
         if not rest or self._access.is_nobody:
             return found
-        database = self._follow()
+        database = self._refresh_database()
         for marks, batch in batches(rest):
             rows = database.execute(f"SELECT id FROM held WHERE id IN ({marks})", batch)  # noqa: S608
             found.update(row[0] for row in rows)
@@ -97,7 +97,7 @@ class ReadableChunks:
         if database is not None:
             database.close()
 
-    def _follow(self) -> sqlite3.Connection:
+    def _refresh_database(self) -> sqlite3.Connection:
         """Update the temporary database to the current head, and return it."""
         with self._repository.view() as view:
             seq = view.head.seq
