@@ -284,7 +284,7 @@ class Draft:
         """Whether the current operation writes a key."""
         return key in self._open
 
-    def knew(self) -> set[Content]:
+    def list_prior_contents(self) -> set[Content]:
         """Return the live contents, before this operation, of the entries that it has read."""
         entries = (self._kept.get(key) or self._before(key) for key in self._asked)
         versions = (version for entry in entries if entry for version in entry.versions)

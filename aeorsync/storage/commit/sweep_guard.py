@@ -94,7 +94,7 @@ class SweepGuard:
             if version.kind == Kind.FILE and not version.deleted
         }
         added = {one for one in added if self._proven.get(one) != self._sweeps}
-        if added and (fresh := added - draft.knew()) and not self.touch(fresh):
+        if added and (fresh := added - draft.list_prior_contents()) and not self.touch(fresh):
             raise UnavailableError(
                 "some of these bytes were collected as garbage before they were committed;"
                 " nothing was changed; send them again"
