@@ -320,7 +320,7 @@ class Draft:
             # covers the new version would also cover an older version that is still in conflict
             # with it.
             self._renew_incarnation()
-        version = self._mint(state, context, again)
+        version = self._create_version(state, context, again)
         merged = join(entry, Entry((version,)))
         if len(merged.versions) > MAX_OPEN_VERSIONS:
             text = f"{path} has {MAX_OPEN_VERSIONS} unresolved versions; resolve them first"
@@ -334,7 +334,7 @@ class Draft:
             raise _too_long(key)
         if context:
             self._notice_copied_database(context)
-        version = self._mint(state, context)
+        version = self._create_version(state, context)
         self._set(key, Entry((version,)), via=0)
         return version
 
@@ -356,7 +356,7 @@ class Draft:
         """Write system tombstones at the keys that have no entry yet."""
         for record_key, state in tombstones:
             if record_key is not None and self.entry(record_key) is None:
-                self._set(record_key, Entry((self._mint(state, ()),)), via=0)
+                self._set(record_key, Entry((self._create_version(state, ()),)), via=0)
 
     def write_leading_tombstone(self, place: bytes, state: State) -> None:
         """Write a system tombstone that precedes the operation's edits in the feed.
@@ -368,7 +368,7 @@ class Draft:
         context = existing.context if existing else ()
         self._notice_copied_database(context)
         self._aside.append(place)
-        self._set(place, Entry((self._mint(state, context),)), via=0)
+        self._set(place, Entry((self._create_version(state, context),)), via=0)
 
     def _replace(self, key: bytes, before: Entry | None, after: Entry, via: int) -> None:
         """Replace an entry, after storing the records needed to undo the replacement."""
@@ -388,7 +388,7 @@ class Draft:
         self._open_forgotten.add(key)
         return True
 
-    def _mint(self, state: State, context: Vector, again: Version | None = None) -> Version:
+    def _create_version(self, state: State, context: Vector, again: Version | None = None) -> Version:
         """Make a version with a new dot and stamp."""
         if not self.owns_incarnation or self._n >= dots.LAST:
             # The database may have been restored from a backup, so its next dots may exist.
@@ -451,7 +451,7 @@ class Draft:
             first, second = sorted((own[dot], other[dot]), key=msgspec.msgpack.encode)
             self._renew_incarnation()
             own[dot] = other[dot] = first
-            renamed = self._mint(state_of(second), second.vector)
+            renamed = self._create_version(state_of(second), second.vector)
             own[renamed.dot] = renamed
         return Entry(maximal(own)), Entry(maximal(other))
 
