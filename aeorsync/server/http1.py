@@ -299,7 +299,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if len(self.pipeline) >= limits.MAX_WAITING:
             raise _RefusedError(_TOO_MANY)
         if self.parser.should_upgrade():
-            self._unread = _framing(self.headers)
+            self._unread = _find_framing_header(self.headers)
         self._left = _length(self.headers)
         super().on_headers_complete()
         self._in_head, self._in_body = False, True
@@ -556,7 +556,7 @@ def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal |
     return None if _HOST.match(hosts[0].strip(b" \t")) else _BAD_HOST
 
 
-def _framing(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
+def _find_framing_header(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Return the header field that states the length of the body; empty without a body."""
     for name, value in fields:
         if name == b"transfer-encoding" or (name == b"content-length" and value.strip(b"0 \t")):
