@@ -300,7 +300,7 @@ class BoundedProtocol(HttpToolsProtocol):
             raise _RefusedError(_TOO_MANY)
         if self.parser.should_upgrade():
             self._unread = _find_framing_header(self.headers)
-        self._left = _length(self.headers)
+        self._left = _get_content_length(self.headers)
         super().on_headers_complete()
         self._in_head, self._in_body = False, True
         self._size = self._fields = self._pending = 0
@@ -564,7 +564,7 @@ def _find_framing_header(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
     return b""
 
 
-def _length(fields: Iterable[tuple[bytes, bytes]]) -> int:
+def _get_content_length(fields: Iterable[tuple[bytes, bytes]]) -> int:
     """Return the length of the body that a valid head states; 0 if it states none."""
     return next((int(value) for name, value in fields if name == b"content-length"), 0)
 
