@@ -63,13 +63,13 @@ _WEBDAV_HEADERS: Final = {
 
 
 @lru_cache(maxsize=1)
-def _date(seconds: int) -> tuple[bytes, bytes]:
+def _build_date_header(seconds: int) -> tuple[bytes, bytes]:
     return b"date", print_date(seconds).encode()
 
 
 def date_field() -> tuple[bytes, bytes]:
     """Return the Date header for a response that is sent now."""
-    return _date(_clock.now_ms() // 1000)
+    return _build_date_header(_clock.now_ms() // 1000)
 
 
 def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
