@@ -267,7 +267,7 @@ def _refuse_unseen(batch: Batch, old: Visible | None, base: Vector | None, path:
     if not batch.refuses or base is None or old is None:
         return
     if not any(covers(base, version.dot) for version in (old.winner, *old.losers)):
-        raise _unseen(path)
+        raise _stale_base_error(path)
 
 
 def _build_result(
@@ -277,9 +277,9 @@ def _build_result(
     entry = draft.entry(to_key(path)) or Entry((version,))
     losers = len(visible_versions(entry).losers)
     if batch.refuses and losers > losers_before:
-        raise _unseen(path)
+        raise _stale_base_error(path)
     return Done(path, version, losers > 0, len(entry.versions) == 1)
 
 
-def _unseen(path: TreePath) -> PreconditionError:
+def _stale_base_error(path: TreePath) -> PreconditionError:
     return PreconditionError(f"{path} was changed since its base; nothing was changed")
