@@ -368,7 +368,7 @@ def copy(
     to = join(folder, name(path))
     if path in (ROOT, to, folder) or is_inside(folder, path):
         raise BadRequestError(f"{path} cannot be copied onto or into itself")
-    _, inside = _source(draft, path, access)
+    _, inside = _read_copy_source(draft, path, access)
     return _copy_all(draft, path, to, inside, access)
 
 
@@ -384,12 +384,12 @@ def copy_as(
 ) -> None:
     """Copy a file, symlink or folder to a new path; ``replaces`` and ``seen`` as for `rename`."""
     _check_source_and_destination(path, to, "copied", replaces=replaces)
-    visible, inside = _source(draft, path, access)
+    visible, inside = _read_copy_source(draft, path, access)
     _clear_destination(draft, to, _kind(visible), access, replaces=replaces)
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
 
 
-def _source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | None, list[TreePath]]:
+def _read_copy_source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | None, list[TreePath]]:
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
     inside = permitted_paths(draft.inside(path), access, Op.READ)
