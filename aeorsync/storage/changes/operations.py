@@ -556,16 +556,16 @@ def deleted_with(view: View, path: TreePath) -> list[Deleted]:
     )
     own = [] if deleted is None or deleted.is_purge else [(path, deleted)]
     visible = view.sight(path)
-    times = [version.updated for _, version in _inside(view, path)]
+    times = [version.updated for _, version in _list_deleted_inside(view, path)]
     if visible is not None:
         times = [when for when in times if when < visible.winner.created]
     last = own[0][1].updated if own else max(times, default=0)
     first = series_start(last, times)
-    inside = (one for one in _inside(view, path) if first <= one[1].updated <= last)
+    inside = (one for one in _list_deleted_inside(view, path) if first <= one[1].updated <= last)
     return [*own, *inside]
 
 
-def _inside(view: View, path: TreePath) -> Iterator[Deleted]:
+def _list_deleted_inside(view: View, path: TreePath) -> Iterator[Deleted]:
     for key, data in view.tombstones(path):
         last = last_deleted_version(decode_entry(data))
         if not last.is_purge:
