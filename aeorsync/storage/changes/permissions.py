@@ -24,16 +24,16 @@ def require_put(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may write to a path."""
     if not access.is_everything:
         op = Op.CREATE if draft.live(path) is None else Op.UPDATE
-        _require(draft, path, access, op)
+        _require_permission(draft, path, access, op)
 
 
 def require_new(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may create a path."""
     if not access.is_everything:
-        _require(draft, path, access, Op.CREATE)
+        _require_permission(draft, path, access, Op.CREATE)
 
 
-def _require(draft: Draft, path: TreePath, access: Access, op: Op) -> None:
+def _require_permission(draft: Draft, path: TreePath, access: Access, op: Op) -> None:
     if not access.may(path, op):
         raise not_found_error(path)
     for folder in ancestors(path):
