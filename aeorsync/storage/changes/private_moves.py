@@ -101,14 +101,14 @@ def _find_moved_markers(draft: Draft, changes: Batch) -> dict[TreePath, TreePath
         and put.state.content.hash in hashes
         and not _has_keys(draft, put.path)
     }
-    moves = _pair({path: version.mtime for path, version in markers.items()}, targets)
-    return moves | _pair(
+    moves = _match_moved_paths({path: version.mtime for path, version in markers.items()}, targets)
+    return moves | _match_moved_paths(
         dict.fromkeys(markers.keys() - moves.keys()),
         dict.fromkeys(targets.keys() - moves.values()),
     )
 
 
-def _pair(
+def _match_moved_paths(
     sources: Mapping[TreePath, int | None], targets: Mapping[TreePath, int | None]
 ) -> dict[TreePath, TreePath]:
     """Pair paths with the same time, first by their trailing names and then by order."""
