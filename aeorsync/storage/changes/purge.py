@@ -112,7 +112,7 @@ def is_file(key: bytes, version: Version) -> bool:
 def late_deletions(entry: Entry) -> list[Version]:
     """Return the deletions that still hold content replaced by a concurrent purge."""
     purges = [dict(one.vector) for one in entry.versions if one.is_purge]
-    return [one for one in entry.versions if any(_deletes(one, seen) for seen in purges)]
+    return [one for one in entry.versions if any(_is_covered_deletion(one, seen) for seen in purges)]
 
 
 def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
@@ -200,7 +200,7 @@ def is_seen(
 ) -> bool:
     """Whether a vector covers the version whose state an entry holds, and it is not current."""
     incarnation, n = dot_of(key, version)
-    is_deletion = not key.startswith(HISTORY_PREFIXES) and _deletes(version, seen)
+    is_deletion = not key.startswith(HISTORY_PREFIXES) and _is_covered_deletion(version, seen)
     if current is not None:
         if (incarnation, n) in current or not is_file(key, version):
             return False
@@ -208,7 +208,7 @@ def is_seen(
     return n <= seen.get(incarnation, 0) or is_deletion
 
 
-def _deletes(version: Version, seen: Mapping[int, int]) -> bool:
+def _is_covered_deletion(version: Version, seen: Mapping[int, int]) -> bool:
     """Whether a version is the deletion of a file or symlink that a vector covers."""
     is_deletion = version.deleted and is_content(version) and bool(version.vector)
     return is_deletion and is_within(dict(version.vector), seen)
