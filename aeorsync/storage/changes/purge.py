@@ -160,7 +160,7 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
     The tree may be the live tree or the tombstone tree.
     """
     own = to_key(path)
-    for prefix in (own, *(folder + b"\0" + own for folder in _folders(root, read, to_key(FORKS)))):
+    for prefix in (own, *(folder + b"\0" + own for folder in _list_child_keys(root, read, to_key(FORKS)))):
         for key, data in merkle.scan(root, read, prefix, prefix + b"\x01"):
             yield key, decode_entry(data)
 
@@ -214,7 +214,7 @@ def _is_covered_deletion(version: Version, seen: Mapping[int, int]) -> bool:
     return is_deletion and is_within(dict(version.vector), seen)
 
 
-def _folders(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:
+def _list_child_keys(root: bytes, read: Reader, folder: bytes) -> Iterator[bytes]:
     """Yield the keys of the direct children of a folder."""
     start, stop = below(folder)
     while (found := next(merkle.scan(root, read, start, stop), None)) is not None:
