@@ -158,7 +158,7 @@ def _save_copies(
             own = name
         else:
             own = numbered(name, taken)
-        target = _beside(path, own)
+        target = _build_sibling_path(path, own)
         if not access.may(target, Op.CREATE):
             raise NotFoundError(f"{target} cannot be made with this key; nothing was changed")
         require_move(draft, path, target, access)
@@ -183,7 +183,7 @@ class _UsedNames(msgspec.Struct, frozen=True):
         return is_taken(self.draft, paths.join(self.folder, str(name)), self.access, Kind.FILE)
 
 
-def _beside(path: TreePath, name: str) -> TreePath:
+def _build_sibling_path(path: TreePath, name: str) -> TreePath:
     """Return the path of a sibling with the given name.
 
     Raises `BadRequestError` if the name is invalid, and `ConflictError` if some file systems would
