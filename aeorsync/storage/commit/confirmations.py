@@ -31,7 +31,7 @@ def confirm(draft: Draft, keys: Iterable[bytes] | None = None) -> None:
         for version in entry.versions
         if version.deleted
     )
-    for directory, first, last in _ranges(deletions):
+    for directory, first, last in _group_deletion_ranges(deletions):
         tombstone_key = range_records.record_key(_KIND, directory, last)
         if len(tombstone_key) < MAX_PATH:
             draft.write_leading_tombstone(tombstone_key, range_records.record_state(first))
@@ -55,7 +55,7 @@ class Confirmations:
         return any(one.first_key <= start for one in ranges)
 
 
-def _ranges(deletions: list[tuple[bytes, Dot]]) -> Iterator[tuple[bytes, Dot, Dot]]:
+def _group_deletion_ranges(deletions: list[tuple[bytes, Dot]]) -> Iterator[tuple[bytes, Dot, Dot]]:
     """Yield the directory and the first and last dot of each run of consecutive deletions."""
     start = 0
     for at, (directory, (incarnation, n)) in enumerate(deletions):
