@@ -389,7 +389,9 @@ def copy_as(
     _copy_all(draft, path, to, inside if with_contents else [], access, Conditions(base=seen))
 
 
-def _read_copy_source(draft: Draft, path: TreePath, access: Access) -> tuple[Visible | None, list[TreePath]]:
+def _read_copy_source(
+    draft: Draft, path: TreePath, access: Access
+) -> tuple[Visible | None, list[TreePath]]:
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
     inside = permitted_paths(draft.inside(path), access, Op.READ)

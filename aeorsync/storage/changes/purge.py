@@ -112,7 +112,9 @@ def is_file(key: bytes, version: Version) -> bool:
 def late_deletions(entry: Entry) -> list[Version]:
     """Return the deletions that still hold content replaced by a concurrent purge."""
     purges = [dict(one.vector) for one in entry.versions if one.is_purge]
-    return [one for one in entry.versions if any(_is_covered_deletion(one, seen) for seen in purges)]
+    return [
+        one for one in entry.versions if any(_is_covered_deletion(one, seen) for seen in purges)
+    ]
 
 
 def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
@@ -160,7 +162,10 @@ def traces(root: bytes, read: Reader, path: TreePath) -> Iterator[Trace]:
     The tree may be the live tree or the tombstone tree.
     """
     own = to_key(path)
-    for prefix in (own, *(folder + b"\0" + own for folder in _list_child_keys(root, read, to_key(FORKS)))):
+    for prefix in (
+        own,
+        *(folder + b"\0" + own for folder in _list_child_keys(root, read, to_key(FORKS))),
+    ):
         for key, data in merkle.scan(root, read, prefix, prefix + b"\x01"):
             yield key, decode_entry(data)
 

@@ -388,7 +388,9 @@ class Draft:
         self._open_forgotten.add(key)
         return True
 
-    def _create_version(self, state: State, context: Vector, again: Version | None = None) -> Version:
+    def _create_version(
+        self, state: State, context: Vector, again: Version | None = None
+    ) -> Version:
         """Make a version with a new dot and stamp."""
         if not self.owns_incarnation or self._n >= dots.LAST:
             # The database may have been restored from a backup, so its next dots may exist.

@@ -180,7 +180,7 @@ def is_history_key(key: bytes) -> bool:
 
 def given_up_at(view: View, path: TreePath) -> Iterator[PastVersion]:
     """Yield the retained discarded versions of a path, in no particular order."""
-    for name, tombstone in _kept(view, GIVEN_UP, path):
+    for name, tombstone in _list_path_records(view, GIVEN_UP, path):
         if _ID.match(name):
             yield PastVersion(alive_as(tombstone, name), tombstone.updated, "given up")
 
@@ -235,7 +235,7 @@ def kept_inside(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[byt
 def find_settlement(view: View, path: TreePath, version_id: str) -> ResolvedConflict | None:
     """Return the conflict that a version resolved, or None if its records are incomplete."""
     sides, copies, count = [], [], 0
-    for name, tombstone in _kept(view, SETTLED, path):
+    for name, tombstone in _list_path_records(view, SETTLED, path):
         heir, _, rest = name.partition(".")
         side = _SIDE.match(rest)
         if heir != version_id:
@@ -249,7 +249,7 @@ def find_settlement(view: View, path: TreePath, version_id: str) -> ResolvedConf
     return ResolvedConflict(sides, copies) if sides and len(sides) == count else None
 
 
-def _kept(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[str, Version]]:
+def _list_path_records(view: View, prefix: bytes, path: TreePath) -> Iterator[tuple[str, Version]]:
     """Yield the names and tombstones of a path's records under a prefix."""
     folder = prefix + to_key(path)
     for key, data in view.tombstones(from_key(folder), system=True):
