@@ -183,13 +183,13 @@ class _Client:
         """Determine where the client resumes, and return the first events. Blocking."""
         present = self._steps.present()
         if last is None:
-            self._transition = self._between(None, present)
+            self._transition = self._make_transition(None, present)
             return []
         mark = _MARK.fullmatch(last)
         if mark is not None:
             start, end = self._find(mark[1]), self._find(mark[2])
             if end is not None and (start is not None or mark[1] == self._scope.name(EMPTY)):
-                self._transition = self._between(start, end)
+                self._transition = self._make_transition(start, end)
                 self._transition.known = int(mark[3])
                 return []
         return self._reset(present)
@@ -217,7 +217,7 @@ class _Client:
                 step = await self._steps.after(self._at)
                 if step is None:
                     return self._ready()
-                self._transition = self._between(self._at, step.head, step.changes)
+                self._transition = self._make_transition(self._at, step.head, step.changes)
             if self._transition is None:
                 return self._reset(await bridge.run(self._steps.present))
             if not self._transition.trees:
@@ -241,11 +241,11 @@ class _Client:
         return [self._format("ready", {})]
 
     def _reset(self, present: Head) -> list[bytes]:
-        self._transition, self._is_ready = self._between(None, present), False
+        self._transition, self._is_ready = self._make_transition(None, present), False
         reason = "the changes are no longer available; discard all results, which follow again"
         return [self._format("reset", {"reason": reason})]
 
-    def _between(
+    def _make_transition(
         self, start: Head | None, end: Head, changes: list[Changed] | None = None
     ) -> _Transition:
         """Return the transition between two trees, using ``changes`` if they are known."""
