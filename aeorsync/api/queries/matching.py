@@ -143,12 +143,12 @@ class FileQuery:
             return None
         entry = decode_entry(data)
         sight = visible_versions(entry)
-        if not self._has(sight.winner):
+        if not self._matches_version(sight.winner):
             return None
         row = Child(from_key(key), entry, sight)
         return row if is_selected(row.path, None) and self._shows(row) else None
 
-    def _has(self, version: Version) -> bool:
+    def _matches_version(self, version: Version) -> bool:
         if self.kind is not None and version.kind != self.kind:
             return False
         # Avoid a generator, because this runs for every entry of a tree.
