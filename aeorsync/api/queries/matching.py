@@ -146,7 +146,7 @@ class FileQuery:
         if not self._matches_version(sight.winner):
             return None
         row = Child(from_key(key), entry, sight)
-        return row if is_selected(row.path, None) and self._shows(row) else None
+        return row if is_selected(row.path, None) and self._is_visible(row) else None
 
     def _matches_version(self, version: Version) -> bool:
         if self.kind is not None and version.kind != self.kind:
@@ -159,7 +159,7 @@ class FileQuery:
             return True
         return self.media_type.matches(version.media_type.partition(";")[0].strip().lower())
 
-    def _shows(self, row: Child) -> bool:
+    def _is_visible(self, row: Child) -> bool:
         if self.access.is_everything:
             return True
         return is_shown(self.access, row.path, row.kind) and (
