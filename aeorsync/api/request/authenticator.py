@@ -134,7 +134,7 @@ class Authenticator:
         if access is Access.OPEN:
             return ANONYMOUS
         if access is Access.GUEST:
-            return await self._guest(scope)
+            return await self._authenticate_guest(scope)
         is_sync = scope["raw_path"].startswith(b"/sync/")
         if self.node.is_open:
             return _PEER if is_sync else _ROOT
@@ -149,7 +149,7 @@ class Authenticator:
             raise DeniedError("Root access required")
         return caller
 
-    async def _guest(self, scope: Scope) -> Caller:
+    async def _authenticate_guest(self, scope: Scope) -> Caller:
         credentials.refuse_other_pages(scope)
         if self.node.is_open:
             return _ROOT
