@@ -140,7 +140,7 @@ class Authenticator:
             return _PEER if is_sync else _ROOT
         text = _bearer(scope, in_query=access is not Access.SYNC)
         if text is None:
-            caller = await self._console(scope, access)
+            caller = await self._authenticate_console(scope, access)
         elif text.startswith(api_keys.PREFIX):
             caller = await self._key_holder(scope, text)
         else:
@@ -158,7 +158,7 @@ class Authenticator:
         except UnauthorizedError:
             return ANONYMOUS
 
-    async def _console(self, scope: Scope, access: Access) -> Caller:
+    async def _authenticate_console(self, scope: Scope, access: Access) -> Caller:
         if access is Access.SYNC or scope["raw_path"] == _JOIN:
             raise _no_bearer()
         caller = await self._signed_in(scope)
