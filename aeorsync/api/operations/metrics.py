@@ -69,7 +69,7 @@ async def show_metrics(call: Call) -> Response:
         waiting_clients=len(node.member.guarantees.writers.waiting),
         progress=await bridge.run(_progress, node.member, peers),
         sums=dict(node.sync_stats.sums),
-        verdict=_verdict(node),
+        verdict=_node_sync_health(node),
         waiting=node.repository.waiting,
         streams=node.bus.listeners,
         moves=node.member.keeper.moves,
@@ -94,13 +94,13 @@ def _render(node: Node, facts: ScrapeValues) -> bytes:
 @routes.add("GET", "/sync/health")
 async def show_health(call: Call) -> Json[SyncHealthReply]:
     """Check whether this node is in sync with its peers."""
-    verdict = _verdict(call.node)
+    verdict = _node_sync_health(call.node)
     return json_response(
         SyncHealthReply(verdict.is_healthy, verdict.unhealthy, verdict.laggy, verdict.mean_lag_ms)
     )
 
 
-def _verdict(node: Node) -> SyncHealth:
+def _node_sync_health(node: Node) -> SyncHealth:
     return sync_health(node.member.peers(), node.wall.now_ms(), node.started_ms)
 
 
