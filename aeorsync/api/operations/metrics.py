@@ -132,8 +132,8 @@ async def show_history(call: Call) -> Json[CyclesReply]:
     rows = await bridge.run(
         call.node.sync_stats.history.rows,
         peer=_number(query, "peer"),
-        direction=_word(query, "direction", DIRECTIONS),
-        status=_word(query, "status", STATUSES),
+        direction=_optional_choice(query, "direction", DIRECTIONS),
+        status=_optional_choice(query, "status", STATUSES),
         changed=query.flag("changed"),
         limit=limit + 1,
         before=_number(query, "before"),
@@ -141,7 +141,7 @@ async def show_history(call: Call) -> Json[CyclesReply]:
     return json_response(CyclesReply(rows[:limit], len(rows) > limit))
 
 
-def _word(query: Query, name: str, words: Sequence[str]) -> str | None:
+def _optional_choice(query: Query, name: str, words: Sequence[str]) -> str | None:
     return query.choice(name, words, "") if query.text(name) else None
 
 
