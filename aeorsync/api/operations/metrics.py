@@ -131,12 +131,12 @@ async def show_history(call: Call) -> Json[CyclesReply]:
     # One row more than the limit shows whether there are older ones.
     rows = await bridge.run(
         call.node.sync_stats.history.rows,
-        peer=_number(query, "peer"),
+        peer=_optional_id(query, "peer"),
         direction=_optional_choice(query, "direction", DIRECTIONS),
         status=_optional_choice(query, "status", STATUSES),
         changed=query.flag("changed"),
         limit=limit + 1,
-        before=_number(query, "before"),
+        before=_optional_id(query, "before"),
     )
     return json_response(CyclesReply(rows[:limit], len(rows) > limit))
 
@@ -145,7 +145,7 @@ def _optional_choice(query: Query, name: str, words: Sequence[str]) -> str | Non
     return query.choice(name, words, "") if query.text(name) else None
 
 
-def _number(query: Query, name: str) -> int | None:
+def _optional_id(query: Query, name: str) -> int | None:
     text = query.text(name)
     if not text:
         return None
