@@ -36,16 +36,16 @@ _PRESENCES: Final = (Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED)
 
 
 def sums(counters: Counters) -> dict[str, float]:
-    """Return the series of `_counted` by name, each summed over all labels. Blocking."""
+    """Return the series of `_counter_families` by name, each summed over all labels. Blocking."""
     found: dict[str, float] = {}
-    for family in _counted(counters):
+    for family in _counter_families(counters):
         for sample in family.samples:
             if "le" not in sample.labels:
                 found[sample.name] = found.get(sample.name, 0.0) + sample.value
     return found
 
 
-def _counted(counters: Counters) -> Iterator[Metric]:
+def _counter_families(counters: Counters) -> Iterator[Metric]:
     """Yield the counters and the process metrics. Blocking."""
     with counters.lock:
         yield HistogramMetricFamily(
@@ -89,7 +89,7 @@ def render(
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
         _gauge("room_bytes", "Bytes still available for files.", repository.store.room.spare()),
-        *_counted(counters),
+        *_counter_families(counters),
     )
     return generate_latest(_StaticCollector(families))
 
