@@ -174,7 +174,7 @@ async def cancel_task(call: Call) -> Json[TaskCancelled]:
 )
 async def begin_gc(call: Call) -> Json[TaskBegun]:
     """Collect garbage in the background."""
-    return await _begin(call, "gc", await _args(call, GcArgs))
+    return await _submit_task(call, "gc", await _args(call, GcArgs))
 
 
 @routes.add(
@@ -182,7 +182,7 @@ async def begin_gc(call: Call) -> Json[TaskBegun]:
 )
 async def begin_verify(call: Call) -> Json[TaskBegun]:
     """Check the store for damage in the background and repair it from peers."""
-    return await _begin(call, "verify", {})
+    return await _submit_task(call, "verify", {})
 
 
 @routes.add(
@@ -195,7 +195,7 @@ async def begin_verify(call: Call) -> Json[TaskBegun]:
 )
 async def begin_reindex(call: Call) -> Json[TaskBegun]:
     """Start a reindex task, which does nothing because there is nothing to index."""
-    return await _begin(call, "reindex", await _args(call, ReindexArgs))
+    return await _submit_task(call, "reindex", await _args(call, ReindexArgs))
 
 
 @routes.add("POST", "/system/tasks/cleanup", parameters=(ID,), is_local=True)
@@ -283,7 +283,7 @@ async def _args(call: Call, shape: type[msgspec.Struct]) -> dict[str, Any]:
     return dict(msgspec.to_builtins(call.parse(data, shape))) if data.strip() else {}
 
 
-async def _begin(call: Call, task_type: str, args: dict[str, Any]) -> Json[TaskBegun]:
+async def _submit_task(call: Call, task_type: str, args: dict[str, Any]) -> Json[TaskBegun]:
     task = await call.node.tasks.submit(task_type, args)
     return json_response(TaskBegun(task.id, task.task_type, task.status))
 
