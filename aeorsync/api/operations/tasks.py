@@ -141,14 +141,14 @@ class CronRemoved(msgspec.Struct, frozen=True):
 @routes.add("GET", "/system/tasks", parameters=BY_NAME)
 async def list_tasks(call: Call) -> Json[TasksReply]:
     """List the tasks, newest first."""
-    reply = TasksReply([_task(call.node, task) for task in call.node.tasks.all()])
+    reply = TasksReply([_to_task_reply(call.node, task) for task in call.node.tasks.all()])
     return list_response(call, reply, lambda one: one.id)
 
 
 @routes.add("GET", "/system/tasks/{id}", errors=(NotFoundError,))
 async def show_task(call: Call) -> Json[TaskReply]:
     """Get a task."""
-    return json_response(_task(call.node, call.node.tasks.get(_id(call))))
+    return json_response(_to_task_reply(call.node, call.node.tasks.get(_id(call))))
 
 
 @routes.add(
@@ -288,7 +288,7 @@ async def _submit_task(call: Call, task_type: str, args: dict[str, Any]) -> Json
     return json_response(TaskBegun(task.id, task.task_type, task.status))
 
 
-def _task(node: Node, task: Task) -> TaskReply:
+def _to_task_reply(node: Node, task: Task) -> TaskReply:
     control = node.tasks.control(task.id)
     fields = msgspec.structs.asdict(task)
     if control is not None:
