@@ -211,7 +211,7 @@ async def clean(call: Call) -> Json[Cleaned]:
 async def list_items(call: Call) -> Json[CronListing]:
     """List the scheduled tasks."""
     items = call.node.tasks.schedule.all()
-    reply = CronListing([_item(call.node, item) for item in items])
+    reply = CronListing([_to_cron_reply(call.node, item) for item in items])
     return list_response(call, reply, lambda one: one.id)
 
 
@@ -236,7 +236,7 @@ async def add_item(call: Call) -> Json[CronReply]:
     )
     check_job(item.task_type, item.args)
     await call.node.tasks.update_schedule(lambda book: book.add(item))
-    return json_response(_item(call.node, item), 201)
+    return json_response(_to_cron_reply(call.node, item), 201)
 
 
 @routes.add(
@@ -260,7 +260,7 @@ async def change_item(call: Call) -> Json[CronReply]:
         book.change(item)
         return item
 
-    return json_response(_item(call.node, await call.node.tasks.update_schedule(change)))
+    return json_response(_to_cron_reply(call.node, await call.node.tasks.update_schedule(change)))
 
 
 @routes.add(
@@ -297,7 +297,7 @@ def _to_task_reply(node: Node, task: Task) -> TaskReply:
     return TaskReply(**fields)
 
 
-def _item(node: Node, item: CronItem) -> CronReply:
+def _to_cron_reply(node: Node, item: CronItem) -> CronReply:
     is_done = item.enabled and (item.task_type != "gc" or bool(node.gc_interval))
     next_run_at = next_ms(item.schedule, node.wall.now_ms()) if is_done else None
     return CronReply(**msgspec.structs.asdict(item), next_run_at=next_run_at)
