@@ -79,15 +79,15 @@ async def fetch_missing_contents(
     node: Node, find: Callable[[], Iterable[Content]]
 ) -> list[Content]:
     """Fetch missing contents from peers. Return those that no reachable node has."""
-    missing = await bridge.run(lambda: list(_lacking(node, find())))
+    missing = await bridge.run(lambda: list(_incomplete_contents(node, find())))
     if missing:
         with suppress(UnavailableError):
             await node.member.past.fetch_contents(missing)
-        missing = await bridge.run(lambda: list(_lacking(node, missing)))
+        missing = await bridge.run(lambda: list(_incomplete_contents(node, missing)))
     return missing
 
 
-def _lacking(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
+def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
     """Yield the contents that are incomplete on this node. Pin the others for a day."""
     rest = iter(contents)
     while batch := list(islice(rest, _BATCH)):
