@@ -156,13 +156,13 @@ def _find(view: View, visit: Visit) -> ResolvedEntry:
     shared = view.sight(TreePath(visit.link.path)) if visit.below else None
     if shared is not None and shared.winner.kind != Kind.DIRECTORY:
         raise not_shared_error()  # after a conflict, a folder may have the file's name
-    found = _resolved(view, visit, visit.path)
+    found = _resolve_if_exposed(view, visit, visit.path)
     if found is None:
         raise not_shared_error()
     return found
 
 
-def _resolved(view: View, visit: Visit, path: TreePath) -> ResolvedEntry | None:
+def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEntry | None:
     """Resolve a path. Return None if links must not expose it."""
     try:
         found = resolve.find(view, path, access=visit.call.caller.access)
@@ -186,7 +186,7 @@ def _shown(
             view, visit, child.path, child.version
         )
         return _item(paths.name(child.path), child.version) if is_shown else None
-    found = _resolved(view, visit, child.path)
+    found = _resolve_if_exposed(view, visit, child.path)
     if found is None:
         return None
     name = paths.name(child.path)
