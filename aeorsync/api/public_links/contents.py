@@ -146,7 +146,7 @@ def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[Sh
     for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
         raise_if_cancelled()
         visit.call.share.take(_ROW_COST)
-        item = _shown(view, visit, child, figures)
+        item = _visible_item(view, visit, child, figures)
         if item is not None:
             yield item
 
@@ -177,7 +177,7 @@ def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None
     return path.startswith(HIDDEN) or is_withheld(view, visit.link.path, path, version)
 
 
-def _shown(
+def _visible_item(
     view: View, visit: Visit, child: Child, counted: Callable[[], "_FolderTotals"]
 ) -> SharedItem | None:
     """Return a listing item, or None if the link hides the entry."""
