@@ -255,7 +255,7 @@ async def send_contents(visit: Visit) -> Response:
             whole = Response(media_type="application/zip")
             del whole.headers["content-length"]
         else:
-            whole = await _archived(visit, found)
+            whole = await _download_archive(visit, found)
             await count_download(visit)
         return _as_attachment(f"{name}.zip", whole)
     headers = call.headers()
@@ -299,7 +299,7 @@ def _is_resumed(response: Response) -> bool:
     return part != "" and not part.startswith("bytes 0-")
 
 
-async def _archived(visit: Visit, found: ResolvedEntry) -> Response:
+async def _download_archive(visit: Visit, found: ResolvedEntry) -> Response:
     try:
         return await archive(visit.call, [found.path], shared=TreePath(visit.link.path))
     except NotFoundError as error:
@@ -323,7 +323,7 @@ async def start_download(visit: Visit) -> Json[DownloadAddress]:
     found = await bridge.run(_look_up, visit)
     if found.kind == Kind.DIRECTORY:
         # Check the archive now, while the page can show an error and no download is used up.
-        await _archived(visit, found)
+        await _download_archive(visit, found)
     await count_download(visit)
     paid = visit.make_pass(visit.download_purpose())
     return json_response(DownloadAddress(f"{visit.address()}?download=1&pass={paid}"), 201)
