@@ -141,7 +141,7 @@ class _Page:
                 raise BadRequestError(
                     "after must be the value of next from a response to the same query"
                 )
-            after = _number(int(cursor[1] or 0)) + key_of(cursor[2])
+            after = _encode_sort_number(int(cursor[1] or 0)) + key_of(cursor[2])
         return cls(request.sort, is_descending, min(limit, MAX_PAGE), after)
 
     @property
@@ -183,7 +183,7 @@ class _Page:
         return [self.after, *keys[bisect_right(keys, self.after) :][:count]]
 
 
-def _number(value: int) -> bytes:
+def _encode_sort_number(value: int) -> bytes:
     return (value + _SIGN).to_bytes(_VALUE, "big")
 
 
@@ -228,7 +228,7 @@ def _sorted_keys(
     size = taken = 0
     for key, data in view.walk(question.folder):
         row = question.row(key, data)
-        if row is None or not first < (sort_key := _number(page.value(row)) + key) < last:
+        if row is None or not first < (sort_key := _encode_sort_number(page.value(row)) + key) < last:
             continue
         keys.append(sort_key)
         size += len(sort_key) + _KEY_COST

@@ -178,4 +178,4 @@ def test_long_walk_is_subject_to_the_concurrency_limit(
 
 def test_sort_keys_preserve_numeric_order() -> None:
     numbers = [-(10**18) + 1, -1, 0, 1, 255, 256, 10**18 - 1]
-    assert all(a < b for a, b in pairwise(map(queries._number, numbers)))
+    assert all(a < b for a, b in pairwise(map(queries._encode_sort_number, numbers)))
