@@ -180,7 +180,7 @@ class Authenticator:
         if age != self._age:
             age = self._age
             session = await bridge.run(chains.get, token)
-            _remember(self._cache.cookies, text, (age, session))
+            _add_to_cache(self._cache.cookies, text, (age, session))
         if (
             session is None
             or not session.in_browser
@@ -224,7 +224,7 @@ class Authenticator:
         known = self._cache.keys.get(name)
         if known is None or known.age != self._age:
             known = await bridge.run(self._look_up, self._age, find)
-            _remember(self._cache.keys, name, known)
+            _add_to_cache(self._cache.keys, name, known)
         record = known.record
         if record is None or not record.usable(self.node.wall.now_ms()):
             raise UnauthorizedError("The API key is unknown, revoked or expired")
@@ -243,7 +243,7 @@ class Authenticator:
         if age != self._age:
             age = self._age
             is_revoked = await bridge.run(self.node.accounts.chains.is_revoked, key_id, session)
-            _remember(self._cache.login_sessions, session, (age, is_revoked))
+            _add_to_cache(self._cache.login_sessions, session, (age, is_revoked))
         return is_revoked
 
     def _look_up(self, age: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
@@ -264,7 +264,7 @@ class Authenticator:
             if claims.scope not in {None, SYNC}:
                 # An unknown scope was meant to limit the token, so it must not allow everything.
                 raise UnauthorizedError("Invalid or expired token")
-            _remember(self._cache.claims, token, claims)
+            _add_to_cache(self._cache.claims, token, claims)
         return claims
 
     def _invalidate_cache(self, _: list[Change]) -> None:
@@ -328,7 +328,7 @@ def _is_loopback(url: str) -> bool:
         return False
 
 
-def _remember(memory: dict[Any, T], key: object, value: T) -> None:
+def _add_to_cache(memory: dict[Any, T], key: object, value: T) -> None:
     memory.pop(key, None)
     memory[key] = value
     if len(memory) > MAX_CACHED:
