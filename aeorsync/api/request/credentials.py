@@ -89,7 +89,7 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
     if scope["method"] not in _SAFE:
         is_own = _is_from_own_page(scope)
         if not is_own and not (or_program and is_own is None):
-            raise _refusal()
+            raise _cross_origin_error()
         return
     reject_active_content(scope)
     use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
@@ -106,14 +106,14 @@ def reject_active_content(scope: Scope) -> None:
 def refuse_other_pages(scope: Scope) -> None:
     """Reject a sign-in or sign-out triggered by another site. Programs are not restricted."""
     if scope["method"] not in _SAFE and _is_from_own_page(scope) is False:
-        raise _refusal()
+        raise _cross_origin_error()
 
 
 def _session_not_valid_error() -> UnauthorizedError:
     return UnauthorizedError("the console session is not valid for this request")
 
 
-def _refusal() -> DeniedError:
+def _cross_origin_error() -> DeniedError:
     return DeniedError(
         "this request did not come from the console of this node; a proxy between them has to pass"
         " on the Host field"
