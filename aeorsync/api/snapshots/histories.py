@@ -131,11 +131,11 @@ async def show_history(call: Call) -> Json[HistoryReply]:
     """Get the version history of a path, newest first."""
     paging = Paging.read(Query.of(call), _DEFAULT, _MAX_LIMIT)
     path = call.path
-    permissions.require(call, path, Op.READ, _unknown(path).message)
+    permissions.require(call, path, Op.READ, _no_history_error(path).message)
     return json_response(await bridge.run(_show, call, paging, permissions.positions_of(call)))
 
 
-def _unknown(path: TreePath) -> NotFoundError:
+def _no_history_error(path: TreePath) -> NotFoundError:
     return NotFoundError(f"nothing is known of {path}")
 
 
@@ -143,7 +143,7 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     node, path = call.node, call.path
     found = history(node.repository, path, call.caller.access)
     if not (found.steps or found.unseen or found.past):
-        raise _unknown(path)
+        raise _no_history_error(path)
     head = positions.root(found.head.hex())
     # Cursors from servers that listed versions only on the first page have no second part.
     step_mark, _, past_mark = paging.after.partition("/")
