@@ -228,7 +228,10 @@ def _sorted_keys(
     size = taken = 0
     for key, data in view.walk(question.folder):
         row = question.row(key, data)
-        if row is None or not first < (sort_key := _encode_sort_number(page.value(row)) + key) < last:
+        if (
+            row is None
+            or not first < (sort_key := _encode_sort_number(page.value(row)) + key) < last
+        ):
             continue
         keys.append(sort_key)
         size += len(sort_key) + _KEY_COST

@@ -135,7 +135,7 @@ async def restore_past_version(
     node, access = call.node, call.caller.access
     if not access.may(path, Op.READ):
         return None
-    version = await bridge.run(_find, call, path, version_id)
+    version = await bridge.run(_find_version, call, path, version_id)
     if version is None:
         return None
     if version.kind == Kind.FILE:
@@ -163,7 +163,7 @@ async def restore_past_version(
     )
 
 
-def _find(call: Call, path: TreePath, version_id: str) -> Version | None:
+def _find_version(call: Call, path: TreePath, version_id: str) -> Version | None:
     node = call.node
     with node.repository.view() as view:
         lost = {
