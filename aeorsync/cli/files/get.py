@@ -133,7 +133,7 @@ class _Downloader:
         self, client: BaseClient, path: str, to: Path, then: PastFolder | None = None
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
-        path = path if then else await self._real(client, path)
+        path = path if then else await self._resolve_real_path(client, path)
         found, scope = await self._found(client, path), RemoteScope.of(path)
         if then is not None:
             await then.apply(client, scope, found, self._report)
@@ -172,7 +172,7 @@ class _Downloader:
                 del found[inside]
                 self._report.note_forged(scope.absolute(inside), f"forged: {flaw}")
 
-    async def _real(self, client: BaseClient, path: str) -> str:
+    async def _resolve_real_path(self, client: BaseClient, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
         state = {"snapshot": self._state.snapshot, "fork": self._state.fork}
         if private := as_private(client):
