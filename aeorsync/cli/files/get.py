@@ -185,9 +185,9 @@ class _Downloader:
         """Return the contents of a folder on the server."""
         if self._state.snapshot is None and self._state.fork is None:
             return await list_remote_folder(client, RemoteScope.of(path))
-        return await self._walked(client, path)
+        return await self._walk_remote_folder(client, path)
 
-    async def _walked(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
+    async def _walk_remote_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder in a snapshot or fork, where chunks are not listed."""
         scope, state = RemoteScope.of(path), self._state
         found = {}
