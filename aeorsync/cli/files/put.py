@@ -101,7 +101,7 @@ class _Uploader:
         kind = await self._kind(client, to.path)
         if len(sources) > 1:
             self._require_folder(to.path, kind)
-            await self._several(client, sources, to.path)
+            await self._upload_into_folder(client, sources, to.path)
         elif sources[0] != _STDIN and sources[0].is_dir():
             self._require_folder(to.path, kind)
             await self._folder(client, sources[0], to.path)
@@ -125,7 +125,7 @@ class _Uploader:
                 f"{path} is a {kind} on the server, not a folder; nothing was changed"
             )
 
-    async def _several(self, client: BaseClient, sources: Sequence[Path], path: str) -> None:
+    async def _upload_into_folder(self, client: BaseClient, sources: Sequence[Path], path: str) -> None:
         """Store each source in a folder."""
         beside: dict[Path, list[str]] = defaultdict(list)
         jobs = []
