@@ -110,7 +110,7 @@ class _Uploader:
             goal = _in(to.path, sources[0]) if is_into else to.path
             if is_into and not private and await PrivateRootFinder(client).is_root(goal):
                 raise ConflictError(f"{goal}: {_PRIVATE}")
-            await run_jobs([self._job(client, sources[0], goal)], self._report, alone=True)
+            await run_jobs([self._make_upload_job(client, sources[0], goal)], self._report, alone=True)
 
     async def _kind(self, client: BaseClient, path: str) -> str | None:
         """Return the kind of a path on the server; None if it does not exist for this key."""
@@ -150,7 +150,7 @@ class _Uploader:
                     await self._folder(client, source, goal)
             else:
                 # A pipe that the user names is read like a file.
-                jobs.append(self._job(client, source, _in(path, source)))
+                jobs.append(self._make_upload_job(client, source, _in(path, source)))
         for folder, names in beside.items():
             await self._load(
                 client, await bridge.run(SourceFolder, folder, path, self._wish, names)
@@ -180,7 +180,7 @@ class _Uploader:
             for give in load.gives:
                 path = load.scope.absolute(give.path)
                 if give.fingerprint.kind is Kind.FILE:
-                    jobs.append(self._job(client, load.folder / give.path, path))
+                    jobs.append(self._make_upload_job(client, load.folder / give.path, path))
                 elif give.fingerprint.kind is Kind.SYMLINK:
                     load.problems[path] = (
                         "is a symlink; symlinks in a folder cannot be uploaded to a fork"
@@ -218,7 +218,7 @@ class _Uploader:
 
     # One file
 
-    def _job(self, client: BaseClient, source: Path, path: str) -> Job:
+    def _make_upload_job(self, client: BaseClient, source: Path, path: str) -> Job:
         if source != _STDIN and source.is_file():
             self._shown.expect(source.stat().st_size)
         return path, partial(self._send, client, source, path)
