@@ -43,7 +43,7 @@ class SourceFolder:
         rest = [one for one in self.gives if not f"{one.path}/".startswith(f"{path}/")]
         if len(rest) < len(self.gives):
             self.gives = rest
-            self._leave(path, why)
+            self._record_problem(path, why)
 
     def plan(self, only: Collection[str] | None = None) -> Plan:
         """Return the uploads: all as they were found, or those in ``only`` as they are now."""
@@ -53,7 +53,7 @@ class SourceFolder:
             if give.path not in self.taken:
                 plan.uploads.append(give)
             elif give.fingerprint.kind is not Kind.DIRECTORY:
-                self._leave(give.path, _THERE)
+                self._record_problem(give.path, _THERE)
         return plan
 
     def _scan(self) -> Iterator[Upload]:
@@ -67,7 +67,7 @@ class SourceFolder:
         try:
             found = sorted(folder.iterdir(), key=attrgetter("name"))
         except OSError as error:
-            self._leave(path, f"it cannot be read here: {error.strerror}")
+            self._record_problem(path, f"it cannot be read here: {error.strerror}")
             return
         for place in found:
             if not temp_names.is_temp(place.name):
@@ -87,11 +87,11 @@ class SourceFolder:
         elif here.kind is Kind.SYMLINK:
             flaw = flaw or names.link_target_error(target)
         if here is None or flaw is not None:
-            self._leave(path, flaw or "")
+            self._record_problem(path, flaw or "")
             return
         is_named = self._some is not None and "/" not in path
         if here.kind is Kind.DIRECTORY and not is_named and self._is_private(place):
-            self._leave(path, _PRIVATE)
+            self._record_problem(path, _PRIVATE)
             return
         yield self._give(path, here, target)
         if here.kind is Kind.DIRECTORY:
@@ -111,5 +111,5 @@ class SourceFolder:
             media_type=self._wish.content_type if is_file else None,
         )
 
-    def _leave(self, path: str, why: str) -> None:
+    def _record_problem(self, path: str, why: str) -> None:
         self.problems[self.scope.absolute(path)] = why
