@@ -124,13 +124,13 @@ class TargetFolder:
         if here is not None and _is_same(held.folder_of(path), name, here, remote):
             self._report.skipped += here.kind is not Kind.DIRECTORY
             return None
-        obstacle = self._obstacle(here, remote)
+        obstacle = self._reason_not_to_replace(here, remote)
         if obstacle is not None:
             self._leave(path, obstacle)
             return None
         return Download(path, remote, here, None)
 
-    def _obstacle(self, here: Fingerprint | None, remote: RemoteState) -> str | None:
+    def _reason_not_to_replace(self, here: Fingerprint | None, remote: RemoteState) -> str | None:
         """Return why the local entry is not replaced; None when it may be."""
         if here is None:
             return "a special file is here; it was left alone"
