@@ -100,7 +100,7 @@ class TargetFolder:
                 try:
                     take = self._take(held, path, remote)
                 except AeorError as error:
-                    self._leave(path, error.message)
+                    self._skip_with_problem(path, error.message)
                     continue
                 if take is None:
                     continue
@@ -114,7 +114,7 @@ class TargetFolder:
     def _take(self, held: ParentDirectoryCache, path: str, remote: RemoteState) -> Download | None:
         """Return the download for a path; None if it is not fetched in a batch."""
         if path in self._flaws:
-            self._leave(path, f"{self._flaws[path]} It stays on the server.")
+            self._skip_with_problem(path, f"{self._flaws[path]} It stays on the server.")
             return None
         folder, name = local.parent(path), local.name(path)
         seen = held.folder_of(path).stat(name) if name in self._names_in(folder) else None
@@ -126,7 +126,7 @@ class TargetFolder:
             return None
         obstacle = self._reason_not_to_replace(here, remote)
         if obstacle is not None:
-            self._leave(path, obstacle)
+            self._skip_with_problem(path, obstacle)
             return None
         return Download(path, remote, here, None)
 
@@ -140,7 +140,7 @@ class TargetFolder:
             return "a folder is here; it was left alone"
         return None if self._force else "exists here; it was left alone (--force replaces files)"
 
-    def _leave(self, path: str, why: str) -> None:
+    def _skip_with_problem(self, path: str, why: str) -> None:
         self._closed.add(path)
         self._report.problems.append((self._scope.absolute(path), why))
 
