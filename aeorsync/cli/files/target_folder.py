@@ -89,7 +89,7 @@ class TargetFolder:
         self._inside.clear()
         with ParentDirectoryCache(self._root) as held:
             if only is None:
-                self._tidy()
+                self._delete_stale_temp_files()
             for path in sorted(
                 self._found if only is None else only, key=lambda path: path.split("/")
             ):
@@ -158,7 +158,7 @@ class TargetFolder:
             self._inside[folder] = found
         return found
 
-    def _tidy(self) -> None:
+    def _delete_stale_temp_files(self) -> None:
         """Delete temporary files of an earlier run that was killed, unless a run is active."""
         with self._root.folder() as top:
             try:
