@@ -20,7 +20,7 @@ def say_difference(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) ->
     if old_bytes == new_bytes:
         say(Text(f"{old_name} and {new_name} have the same bytes"))
         return
-    old_lines, new_lines = _lines(old_bytes), _lines(new_bytes)
+    old_lines, new_lines = _split_text_lines(old_bytes), _split_text_lines(new_bytes)
     if old_lines is None or new_lines is None:
         say(
             Text(
@@ -35,7 +35,7 @@ def say_difference(path: str, old: tuple[str, bytes], new: tuple[str, bytes]) ->
             say(Text(printable(line.replace("\t", "    ")), _COLOURS.get(line[:1], "")))
 
 
-def _lines(body: bytes) -> list[str] | None:
+def _split_text_lines(body: bytes) -> list[str] | None:
     """Return the lines of a text; None if the bytes are not text."""
     try:
         text = body.decode()
