@@ -43,13 +43,13 @@ def complete_path(context: typer.Context, incomplete: str) -> list[str]:
 
     with suppress(AeorError, TimeoutError, OSError):
         require_no_private_names(f"{folder}/_", may_send=lambda _: False)
-        found = _names(context, parse(folder), start)
+        found = _list_matching_names(context, parse(folder), start)
         names = asyncio.run(asyncio.wait_for(found, _DEADLINE_S))
         return [f"{folder}/{name}" for name in names]
     return []
 
 
-async def _names(context: typer.Context, folder: str, start: str) -> list[str]:
+async def _list_matching_names(context: typer.Context, folder: str, start: str) -> list[str]:
     """Return the first names in a folder that begin with ``start``, folders before files."""
     # Imported here because they load HTTP; the whole client would take a third longer.
     from aeorsync.client.call import connect  # noqa: PLC0415
