@@ -75,7 +75,7 @@ def diff(
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
             sizes = " and ".join(f"{size(one.size)} in {_named(one)}" for one in sides if one)
             raise CommandError(f"{where.path} is too large to compare: {sizes}")
-        return [(_named(one), await _text(client, where.path, one)) for one in sides]
+        return [(_named(one), await _read_version_bytes(client, where.path, one)) for one in sides]
 
     old, new = run_on_paths([where], look, PrivateCheck.MARKER)
     if old == new:
@@ -84,7 +84,7 @@ def diff(
     comparing.say_difference(where.path, old, new)
 
 
-async def _text(client: "BaseClient", path: str, one: "Version | None") -> bytes:
+async def _read_version_bytes(client: "BaseClient", path: str, one: "Version | None") -> bytes:
     return b"" if one is None else await client.read(one.path or path, version=one.id)
 
 
