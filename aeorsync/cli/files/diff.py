@@ -71,7 +71,7 @@ def diff(
         raise CommandError("at most two versions can be compared", Exit.USAGE)
 
     async def look(client: "BaseClient") -> list[tuple[str, bytes]]:
-        sides = await _sides(client, where.path, ids, moments)
+        sides = await _select_versions(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
             sizes = " and ".join(f"{size(one.size)} in {_named(one)}" for one in sides if one)
             raise CommandError(f"{where.path} is too large to compare: {sizes}")
@@ -88,7 +88,7 @@ async def _read_version_bytes(client: "BaseClient", path: str, one: "Version | N
     return b"" if one is None else await client.read(one.path or path, version=one.id)
 
 
-async def _sides(
+async def _select_versions(
     client: "BaseClient", path: str, ids: list[str], moments: list[int]
 ) -> "list[Version | None]":
     """Return the older and the newer version to compare; None stands for a deletion."""
