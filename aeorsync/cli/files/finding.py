@@ -145,7 +145,7 @@ def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
 
                 say_json(to_json(change))
             elif change.entry is not None:
-                say(_line(change, change.entry, is_new=is_ready))
+                say(_format_change(change, change.entry, is_new=is_ready))
             elif change.kind == "reset":
                 say(Text("the server cannot report the missed changes; listing again:", "dim"))
             is_ready = change.kind == "ready" or (is_ready and change.kind != "reset")
@@ -159,7 +159,7 @@ def _watch(where: ServerPath, asked: dict[str, Any], *, as_json: bool) -> None:
             raise
 
 
-def _line(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
+def _format_change(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
     shown = entry_name(entry, whole=True)
     if not is_new:
         return shown
