@@ -60,7 +60,7 @@ def cat(where: ServerPath, part: str | None, state: State, at: int | None) -> No
         chosen = asdict(chosen_state)
         if part is not None:
             entry = await client.stat(path, follow=True, **chosen)
-            start, stop = _range(part, entry.size)
+            start, stop = _resolve_byte_range(part, entry.size)
         async with client.open(path, start=start, stop=stop, **chosen) as download:
             async for piece in download:
                 await bridge.run(_write, sys.stdout.buffer, piece)
@@ -282,7 +282,7 @@ def _is_same(to: Path, entry: Entry) -> bool:
         return hash_of(file).hex() == entry.content_hash
 
 
-def _range(text: str, size: int) -> tuple[int, int]:
+def _resolve_byte_range(text: str, size: int) -> tuple[int, int]:
     """Return the range of bytes that ``--range`` means: the first, and the one after the last.
 
     Raises:
