@@ -34,7 +34,7 @@ def hash_(
 
     A file on a server has the same content if `stat` shows the same hash.
     """
-    found = [{"file": str(file), "blake3": _hash(file)} for file in files]
+    found = [{"file": str(file), "blake3": _hash_file_hex(file)} for file in files]
     if as_json:
         say_json({"items": found})
         return
@@ -42,7 +42,7 @@ def hash_(
         say(f"{one['blake3']}  {printable(one['file'])}")
 
 
-def _hash(file: Path) -> str:
+def _hash_file_hex(file: Path) -> str:
     """Return the hash of a file in hex.
 
     Raises:
