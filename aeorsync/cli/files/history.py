@@ -127,7 +127,7 @@ async def _read(
     """Return the versions of a path and, if it is or was a directory, its timeline."""
     read_timeline = partial(client.timeline, where.path, limit or _ENTRIES, before=before_ms)
     try:
-        reply = await _pages(client, where, limit or _VERSIONS)
+        reply = await _fetch_history(client, where, limit or _VERSIONS)
     except NotFoundError as unknown:
         # The root, a deleted directory, or one that exists only through its contents.
         try:
@@ -165,7 +165,7 @@ def _show_timeline(
         say(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
-async def _pages(client: "BaseClient", where: ServerPath, limit: int) -> Reply:
+async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) -> Reply:
     """Return the history of a path, as many pages of it as it takes."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
