@@ -94,7 +94,7 @@ def history(
                 [where], lambda client: _read(client, where, limit, before_ms), PrivateCheck.MARKER
             )
     except CommandError as error:
-        if error.exit_code == Exit.NOT_FOUND and (hint := _hint(where)):
+        if error.exit_code == Exit.NOT_FOUND and (hint := _explain_no_versions(where)):
             raise CommandError(hint, Exit.NOT_FOUND) from error
         raise
     if found.timeline is not None:
@@ -102,7 +102,7 @@ def history(
             where, found, found.timeline, all_commands=all_commands, as_json=caller.as_json
         )
         if found.is_deleted:
-            raise CommandError(_hint(where) or f"{where.path} was deleted", Exit.NOT_FOUND)
+            raise CommandError(_explain_no_versions(where) or f"{where.path} was deleted", Exit.NOT_FOUND)
         return
     if before is not None or all_commands:
         reason = found.no_timeline or f"{where.path} is a file"
@@ -183,7 +183,7 @@ async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) ->
     return reply
 
 
-def _hint(where: ServerPath) -> str | None:
+def _explain_no_versions(where: ServerPath) -> str | None:
     """Return what happened to a path that has no versions; None if nothing is known."""
     if run_on_paths([where], lambda client: is_folder(client, where.path), PrivateCheck.MARKER):
         command = path_command("restore", where, "--at", "yesterday", "--dry-run")
