@@ -206,7 +206,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
 
     found = msgspec.convert(reply, History)
     versions = merge_versions(found.history, found.kept)
-    rows = [_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
+    rows = [_format_version_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
     heading, *lines = aligned_lines(("WRITTEN", "STATUS", "SIZE", "CHANGE", "BY"), rows)
     yield heading
     for line, one in zip(lines, versions, strict=False):
@@ -231,7 +231,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
         yield Text(f"snapshots not checked, because they are not fully on this node yet: {names}")
 
 
-def _row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
+def _format_version_row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
     became = "current" if one.end is None else one.end
     became += f" {name_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
