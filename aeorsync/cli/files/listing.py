@@ -250,7 +250,7 @@ def tree(
     if caller.as_json:
         say_json({"path": where.path, "items": [entry_json(entry) for entry in entries]})
     else:
-        say(*_drawn(where, entries))
+        say(*_render_tree(where, entries))
     require_genuine(entries)
 
 
@@ -378,7 +378,7 @@ def entry_name(entry: "Entry", *, whole: bool) -> Text:
     return shown
 
 
-def _drawn(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[RenderableType]:
+def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[RenderableType]:
     root = Tree(name(where.path, "directory"))
     folders = {where.path.rstrip("/"): root}
     for entry in entries:
