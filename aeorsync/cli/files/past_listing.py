@@ -47,7 +47,7 @@ async def list_at(
     await then.ask(client)  # the walk may include changes made since the first request
 
     def is_listed(at: str) -> bool:
-        return recursive or at == _child(path, at)
+        return recursive or at == _direct_child_path(path, at)
 
     for unknown in then.unknown:
         found.pop(unknown, None)
@@ -99,10 +99,10 @@ async def _list_current_entries(client: BaseClient, then: PastFolder, *, recursi
 
 def _changed_children(then: PastFolder) -> set[str]:
     """Return the entries of a folder at or below which something was different."""
-    return {_child(then.path, at) for at in (*then.changes, *then.unknown, *then.private)}
+    return {_direct_child_path(then.path, at) for at in (*then.changes, *then.unknown, *then.private)}
 
 
-def _child(folder: str, path: str) -> str:
+def _direct_child_path(folder: str, path: str) -> str:
     """Return the entry of a folder that is, or contains, a path."""
     return "/".join(path.split("/")[: folder.rstrip("/").count("/") + 2])
 
