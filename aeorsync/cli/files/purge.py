@@ -103,7 +103,7 @@ def purge(
     if path is None:
         raise CommandError("specify a path to purge, or --status", Exit.USAGE)
     where = resolve_path(path, caller)
-    there, is_root = _located(where)
+    there, is_root = _resolve_stored_path(where)
     is_inside = there != where.path
     if old_versions and is_root:
         there, is_root, is_inside = there + SUFFIX, False, True
@@ -148,7 +148,7 @@ def _show_status(path: str | None, caller: Caller) -> None:
     where = None if path is None else resolve_path(path, caller)
     reply = send_request(caller.node if where is None else where.node, "GET", PURGES)
     if where is not None:
-        there, is_root = _located(where)
+        there, is_root = _resolve_stored_path(where)
         own = {there, there + SUFFIX} if is_root else {there}
         reply["items"] = [
             {**one, "path": where.path} if one["path"] in own else one
@@ -182,7 +182,7 @@ def _earlier_path_lines(where: ServerPath, reply: Reply, *, old_versions: bool) 
         yield Text.assemble((f"  {command}", "cyan"), (warning, "yellow"))
 
 
-def _located(where: ServerPath) -> tuple[str, bool]:
+def _resolve_stored_path(where: ServerPath) -> tuple[str, bool]:
     """Return a path as nodes have it, and whether a private folder is there."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
