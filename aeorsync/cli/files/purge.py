@@ -204,7 +204,7 @@ def _was_root(where: ServerPath) -> bool:
 
 def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Reply:
     """Return a preview of what a purge would remove."""
-    request = {"path": there, "dry_run": True, **_scope(old_versions=old_versions)}
+    request = {"path": there, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
     try:
         found = send_request(where.node, "POST", PURGES, request, deadline_s=_LONG_S)
     except CommandError as error:
@@ -216,11 +216,11 @@ def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Rep
 
 def start(node: Target, path: str, seen: str | None, *, old_versions: bool = False) -> Reply:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
-    request = {"path": path, "seen": seen, **_scope(old_versions=old_versions)}
+    request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
     return send_request(node, "POST", PURGES, request, deadline_s=_LONG_S)
 
 
-def _scope(*, old_versions: bool) -> dict[str, bool]:
+def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
     """Return the field for a purge of old versions, which older nodes refuse even when false."""
     return {"old_versions": True} if old_versions else {}
 
