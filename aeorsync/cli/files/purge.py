@@ -109,7 +109,7 @@ def purge(
         there, is_root, is_inside = there + SUFFIX, False, True
     found = preview(where, there, old_versions=old_versions)
     if not caller.as_json:
-        say(_counts(found, old_versions=old_versions), err=True)
+        say(_format_purge_counts(found, old_versions=old_versions), err=True)
         if is_root:
             say(Text(_SIGN.format(_purge_command(where, where.path + SUFFIX))), err=True)
         else:
@@ -231,7 +231,7 @@ async def _delete(client: "BaseClient", path: str) -> None:
         await client.delete(path, recursive=True)
 
 
-def _counts(found: Reply, *, old_versions: bool) -> Text:
+def _format_purge_counts(found: Reply, *, old_versions: bool) -> Text:
     """Describe how much a purge removes."""
     files, contents = count(found["files"], "file"), found["contents"]
     what = f"{files} with {count(contents, 'content')}"
