@@ -238,7 +238,7 @@ def _format_purge_counts(found: Reply, *, old_versions: bool) -> Text:
     if old_versions:
         what = f"{count(contents, 'old or deleted version')} of {files}"
     names = found["snapshots"]
-    also = f", also in {count(len(names), 'snapshot')}: {_some(names)}" if names else ""
+    also = f", also in {count(len(names), 'snapshot')}: {_format_first_names(names)}" if names else ""
     return Text(f"{printable(str(found['path']))}: {what}{also}")
 
 
@@ -263,15 +263,15 @@ def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Ite
         return
     if found["copies"]:
         yield Text(
-            f"The same content is kept at these other paths: {_some(found['copies'])}", "yellow"
+            f"The same content is kept at these other paths: {_format_first_names(found['copies'])}", "yellow"
         )
     if _was_root(where):
         yield Text(_DELETED.format(_purge_command(where, where.path + SUFFIX)))
     elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
-        yield Text(f"Versions under earlier paths are kept: {_some(earlier)}", "yellow")
+        yield Text(f"Versions under earlier paths are kept: {_format_first_names(earlier)}", "yellow")
 
 
-def _some(names: Sequence[str]) -> str:
+def _format_first_names(names: Sequence[str]) -> str:
     more = len(names) - _SHOWN
     return join_printable(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
@@ -328,7 +328,7 @@ def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
         yield Text(f"  {_purge_command(where, where.path, '--status')}", "cyan")
     if conflicts:
         yield Text("These files have several current versions, which are all kept:", "yellow")
-        yield from _below(_some(conflicts), "yellow")
+        yield from _below(_format_first_names(conflicts), "yellow")
         yield Text("Resolve their conflicts, or save those that have none. Then run:")
         yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
     if reply["entries"]:
