@@ -281,15 +281,15 @@ def await_nodes(node: Target, name: str) -> Reply:
     with console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
             asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
-            state = _state(node, name)
+            state = _fetch_purge_status(node, name)
             busy = [one for one in _unfinished(state) if one["is_linked"]]
             if not busy:
                 break
             shown.update(why_pending(busy[0]))
-    return _state(node, name)
+    return _fetch_purge_status(node, name)
 
 
-def _state(node: Target, name: str) -> Reply:
+def _fetch_purge_status(node: Target, name: str) -> Reply:
     return next(one for one in send_request(node, "GET", PURGES)["items"] if one["id"] == name)
 
 
