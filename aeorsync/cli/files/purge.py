@@ -139,7 +139,7 @@ def purge(
         say(Text(_CURRENT_STAYS if old_versions else _SYNCED), err=True)
         if not is_inside:
             say(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
-    if entries or done.get("conflicts") or _unfinished(state):
+    if entries or done.get("conflicts") or _unfinished_nodes(state):
         raise CommandError("the purge is not complete", Exit.PROBLEMS, is_told=True)
 
 
@@ -156,7 +156,7 @@ def _show_status(path: str | None, caller: Caller) -> None:
             if one["path"] in own or _overlap(one["path"], there)
         ]
     caller.show(reply, _draw_all)
-    if any(map(_unfinished, reply["items"])):
+    if any(map(_unfinished_nodes, reply["items"])):
         raise CommandError("a purge is not complete", Exit.PROBLEMS, is_told=True)
 
 
@@ -282,7 +282,7 @@ def await_nodes(node: Target, name: str) -> Reply:
         for _ in range(_MAX_POLLS):
             asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
             state = _fetch_purge_status(node, name)
-            busy = [one for one in _unfinished(state) if one["is_linked"]]
+            busy = [one for one in _unfinished_nodes(state) if one["is_linked"]]
             if not busy:
                 break
             shown.update(why_pending(busy[0]))
@@ -293,7 +293,7 @@ def _fetch_purge_status(node: Target, name: str) -> Reply:
     return next(one for one in send_request(node, "GET", PURGES)["items"] if one["id"] == name)
 
 
-def _unfinished(purge: Reply) -> list[Reply]:
+def _unfinished_nodes(purge: Reply) -> list[Reply]:
     """Return the nodes that have more left to do than to collect bytes after a fixed time."""
     return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
@@ -317,7 +317,7 @@ def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
     if not (waiting or conflicts or reply["entries"]):
         yield Text(f"{subject} gone from all nodes")
         return
-    if conflicts or reply["entries"] or _unfinished(reply):
+    if conflicts or reply["entries"] or _unfinished_nodes(reply):
         yield Text(f"The purge of {printable(where.path)} is not complete.")
     else:
         yield Text(f"{subject} purged, and no node can serve or restore it.")
