@@ -313,7 +313,7 @@ def why_pending(one: Reply) -> str:
 
 def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
     """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
-    waiting, conflicts = _waiting(reply), reply.get("conflicts", ())
+    waiting, conflicts = _format_pending_nodes(reply), reply.get("conflicts", ())
     if not (waiting or conflicts or reply["entries"]):
         yield Text(f"{subject} gone from all nodes")
         return
@@ -351,13 +351,13 @@ def _draw_all(reply: Reply) -> Iterable[Text]:
         elif one["entries"]:
             entries = count(one["entries"], "entry", "entries")
             drawn += _below(f"{entries} there again, perhaps with the same content", "yellow")
-            drawn += _waiting(one) or _below("all nodes have removed the earlier ones", "dim")
+            drawn += _format_pending_nodes(one) or _below("all nodes have removed the earlier ones", "dim")
             continue
-        drawn += _waiting(one) or _below("gone from all nodes", "green")
+        drawn += _format_pending_nodes(one) or _below("gone from all nodes", "green")
     return drawn
 
 
-def _waiting(one: Reply) -> list[Text]:
+def _format_pending_nodes(one: Reply) -> list[Text]:
     """Return the lines about the nodes that have not done a purge yet."""
     left = (why_pending(node) for node in one["nodes"] if not node["done"])
     return [line for words in left for line in _below(words, "yellow")]
