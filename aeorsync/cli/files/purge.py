@@ -328,7 +328,7 @@ def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
         yield Text(f"  {_purge_command(where, where.path, '--status')}", "cyan")
     if conflicts:
         yield Text("These files have several current versions, which are all kept:", "yellow")
-        yield from _below(_format_first_names(conflicts), "yellow")
+        yield from _wrap_indented(_format_first_names(conflicts), "yellow")
         yield Text("Resolve their conflicts, or save those that have none. Then run:")
         yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
     if reply["entries"]:
@@ -347,22 +347,22 @@ def _draw_all(reply: Reply) -> Iterable[Text]:
     for one, line in zip(reply["items"], lines, strict=True):
         drawn.append(line)
         if one.get("old_versions"):
-            drawn += _below("only its old versions", "dim")
+            drawn += _wrap_indented("only its old versions", "dim")
         elif one["entries"]:
             entries = count(one["entries"], "entry", "entries")
-            drawn += _below(f"{entries} there again, perhaps with the same content", "yellow")
-            drawn += _format_pending_nodes(one) or _below("all nodes have removed the earlier ones", "dim")
+            drawn += _wrap_indented(f"{entries} there again, perhaps with the same content", "yellow")
+            drawn += _format_pending_nodes(one) or _wrap_indented("all nodes have removed the earlier ones", "dim")
             continue
-        drawn += _format_pending_nodes(one) or _below("gone from all nodes", "green")
+        drawn += _format_pending_nodes(one) or _wrap_indented("gone from all nodes", "green")
     return drawn
 
 
 def _format_pending_nodes(one: Reply) -> list[Text]:
     """Return the lines about the nodes that have not done a purge yet."""
     left = (why_pending(node) for node in one["nodes"] if not node["done"])
-    return [line for words in left for line in _below(words, "yellow")]
+    return [line for words in left for line in _wrap_indented(words, "yellow")]
 
 
-def _below(words: str, style: str) -> list[Text]:
+def _wrap_indented(words: str, style: str) -> list[Text]:
     lines = textwrap.wrap(words, _WIDTH, initial_indent="  ", subsequent_indent="    ")
     return [Text(line, style) for line in lines]
