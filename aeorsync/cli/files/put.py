@@ -107,7 +107,7 @@ class _Uploader:
             await self._folder(client, sources[0], to.path)
         else:
             is_into = to.is_folder or kind == "directory"
-            goal = _in(to.path, sources[0]) if is_into else to.path
+            goal = _destination_path(to.path, sources[0]) if is_into else to.path
             if is_into and not private and await PrivateRootFinder(client).is_root(goal):
                 raise ConflictError(f"{goal}: {_PRIVATE}")
             await run_jobs([self._make_upload_job(client, sources[0], goal)], self._report, alone=True)
@@ -132,25 +132,25 @@ class _Uploader:
         is_private = private_folder_test()
         for source in sources:
             if not as_private(client) and private_folder_of(source, is_private):
-                self._report.problems.append((_in(path, source), _PRIVATE_HERE))
+                self._report.problems.append((_destination_path(path, source), _PRIVATE_HERE))
                 continue
             # A symlink that the user names is followed; symlinks in a folder are stored as such.
             is_plain = source.name not in {"", "..", "-"} and not source.is_symlink()
             if is_plain and (source.is_dir() or source.is_file()):
                 beside[source.parent].append(source.name)
             elif not as_private(client) and await PrivateRootFinder(client).is_root(
-                _in(path, source)
+                _destination_path(path, source)
             ):
-                self._report.problems.append((_in(path, source), _PRIVATE))
+                self._report.problems.append((_destination_path(path, source), _PRIVATE))
             elif source != _STDIN and source.is_dir():
-                goal = _in(path, source)
+                goal = _destination_path(path, source)
                 if not as_private(client) and goal in await unshown_roots(client, path):
                     self._report.problems.append((goal, _UNSHOWN))
                 else:
                     await self._folder(client, source, goal)
             else:
                 # A pipe that the user names is read like a file.
-                jobs.append(self._make_upload_job(client, source, _in(path, source)))
+                jobs.append(self._make_upload_job(client, source, _destination_path(path, source)))
         for folder, names in beside.items():
             await self._load(
                 client, await bridge.run(SourceFolder, folder, path, self._wish, names)
@@ -163,7 +163,7 @@ class _Uploader:
         load = await bridge.run(SourceFolder, source, path, self._wish)
         if not (load.gives or load.problems or self._wish.fork):
             await client.mkdir(path)
-        beside = _in(path, source)
+        beside = _destination_path(path, source)
         own = beside.rpartition("/")[2]
         is_its = any(give.path == own for give in load.gives)
         if not is_its and await self._kind(client, beside) == "directory":
@@ -244,7 +244,7 @@ class _Uploader:
         self._report.size += written.size
 
 
-def _in(path: str, source: Path) -> str:
+def _destination_path(path: str, source: Path) -> str:
     """Return the path of a source that is stored in a folder."""
     if source == _STDIN:
         text = "standard input has no name: give the full path of the file"
