@@ -67,7 +67,7 @@ def restore_to_time(
             done, after = run_on_paths(
                 [where], lambda client: _restore(client, where.path, moment), PrivateCheck.MARKER
             )
-        shortfall = _shortfall(after)
+        shortfall = _collect_failures(after)
         undo = _undo_lines(where, done)
         target.apply(shortfall, undo)
     shortfall.on_server |= {one.path: _STILL_DIFFERENT for one in after.changes}
@@ -126,14 +126,14 @@ async def _restore(client: BaseClient, path: str, moment: int) -> tuple[Restored
     return await client.restore(path, at=moment), await _differences(client, path, moment)
 
 
-def _shortfall(plan: Restored) -> RestoreFailures:
+def _collect_failures(plan: Restored) -> RestoreFailures:
     reasons = dict.fromkeys(plan.unknown, NOT_KEPT) | dict.fromkeys(plan.blocked, _BLOCKED)
     return RestoreFailures(reasons, private=plan.private)
 
 
 def _with_local_changes(plan: Restored, target: RestoreTarget) -> tuple[Restored, RestoreFailures]:
     """Add what changes only on the disk to the server's plan; also return what will stay."""
-    shortfall, folder = _shortfall(plan), target.folder
+    shortfall, folder = _collect_failures(plan), target.folder
     target.add_unusable(shortfall)
     if folder is None:
         return plan, shortfall
