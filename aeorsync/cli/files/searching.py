@@ -69,7 +69,7 @@ def search(
         lambda client: client.search_texts(
             " ".join(words),
             where.path,
-            kind=_kind(kind),
+            kind=_validate_search_kind(kind),
             limit=limit,
             after=after,
             all_nodes=all_nodes,
@@ -86,7 +86,7 @@ def search(
     _say_limits(found)
 
 
-def _kind(word: str) -> Literal["both", "name", "content"]:
+def _validate_search_kind(word: str) -> Literal["both", "name", "content"]:
     if word not in {"both", "name", "content"}:
         raise typer.BadParameter("one of both, name, content", param_hint="--kind")
     return cast("Literal['both', 'name', 'content']", word)
