@@ -82,7 +82,7 @@ def search(
         say_json(to_json(found))
         return
     for match in found.items:
-        say(*_lines(match))
+        say(*_format_match(match))
     _say_limits(found)
 
 
@@ -92,7 +92,7 @@ def _validate_search_kind(word: str) -> Literal["both", "name", "content"]:
     return cast("Literal['both', 'name', 'content']", word)
 
 
-def _lines(match: "Match") -> list[Text]:
+def _format_match(match: "Match") -> list[Text]:
     path = name(match.entry.path, match.entry.kind)
     if match.found_in == "name":
         return [path]

@@ -1,12 +1,12 @@
 from rich.text import Text
 
-from aeorsync.cli.files.searching import _lines
+from aeorsync.cli.files.searching import _format_match
 from aeorsync.client.model import Entry, Match, Snippet
 
 
 def test_matches_are_highlighted_and_snippets_are_escaped() -> None:
     snippet = Snippet("[red]the\x1b report, a report", [(10, 6), (20, 6)])
-    path, text = _lines(Match(Entry(path="/a.txt"), 0.5, "content", snippet))
+    path, text = _format_match(Match(Entry(path="/a.txt"), 0.5, "content", snippet))
     assert path.plain == "/a.txt"
     assert text.plain.strip().startswith("[red]the")
     assert "\x1b" not in text.plain
@@ -15,6 +15,6 @@ def test_matches_are_highlighted_and_snippets_are_escaped() -> None:
 
 
 def test_a_name_match_has_no_snippet() -> None:
-    assert _lines(Match(Entry(path="/a.txt"), 1, "name", Snippet("a.txt", [(0, 1)]))) == [
+    assert _format_match(Match(Entry(path="/a.txt"), 1, "name", Snippet("a.txt", [(0, 1)]))) == [
         Text("/a.txt")
     ]
