@@ -96,10 +96,10 @@ def _format_match(match: "Match") -> list[Text]:
     path = name(match.entry.path, match.entry.kind)
     if match.found_in == "name":
         return [path]
-    return [path, Text("    ").append_text(_marked(match.snippet))]
+    return [path, Text("    ").append_text(_highlight_snippet(match.snippet))]
 
 
-def _marked(snippet: "Snippet") -> Text:
+def _highlight_snippet(snippet: "Snippet") -> Text:
     """Return a snippet with its matches in bold."""
     shown, at = Text(), 0
     for start, length in snippet.places:
