@@ -61,10 +61,10 @@ def du(
         total = [sum(column) for column in zip(*sums.values(), strict=True)] or [0, 0]
         return {"path": where.path, "size": total[0], "files": total[1], "items": items}
 
-    caller.show(run_on_paths([where], add_up, PrivateCheck.MARKER), _draw)
+    caller.show(run_on_paths([where], add_up, PrivateCheck.MARKER), _render_size_table)
 
 
-def _draw(reply: Reply) -> list[RenderableType]:
+def _render_size_table(reply: Reply) -> list[RenderableType]:
     total = {**reply, "path": reply["path"].rstrip("/") + "/"}
     rows = (
         (
