@@ -75,7 +75,7 @@ class TargetFolder:
         self._root = root
         self._scope = scope
         self._flaws = {
-            path: flaw for path, remote in found.items() if (flaw := _flaw(path, remote))
+            path: flaw for path, remote in found.items() if (flaw := _unsafe_path_reason(path, remote))
         }
         self._found = {**_above(found.keys() - self._flaws.keys()), **found}
         self._report = report
@@ -178,7 +178,7 @@ class TargetFolder:
                 clean_temp_files(self._root, ledger, left, SystemClock())
 
 
-def _flaw(path: str, remote: RemoteState) -> str | None:
+def _unsafe_path_reason(path: str, remote: RemoteState) -> str | None:
     """Return why a path from the server must not be written to disk; None if it may be."""
     flaw = names.path_error(path)
     if flaw is None and remote.kind == Kind.SYMLINK:
