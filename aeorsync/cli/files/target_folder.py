@@ -77,7 +77,7 @@ class TargetFolder:
         self._flaws = {
             path: flaw for path, remote in found.items() if (flaw := _unsafe_path_reason(path, remote))
         }
-        self._found = {**_above(found.keys() - self._flaws.keys()), **found}
+        self._found = {**_ancestor_folder_states(found.keys() - self._flaws.keys()), **found}
         self._report = report
         self._force = force
         self._closed: set[str] = set()
@@ -186,7 +186,7 @@ def _unsafe_path_reason(path: str, remote: RemoteState) -> str | None:
     return flaw
 
 
-def _above(paths: Iterable[str]) -> dict[str, RemoteState]:
+def _ancestor_folder_states(paths: Iterable[str]) -> dict[str, RemoteState]:
     """Return the folders above some paths, because a server may not list them by themselves."""
     found: dict[str, RemoteState] = {}
     for path in paths:
