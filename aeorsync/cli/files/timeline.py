@@ -39,7 +39,7 @@ def timeline_lines(
     if not entries:
         yield Text(f"No changes to files in {printable(timeline.path)} are known for that time.")
         return
-    rows = [(name_moment(entry.began_at), _authors(entry), "") for entry in entries]
+    rows = [(name_moment(entry.began_at), _format_authors(entry), "") for entry in entries]
     heading, *starts = aligned_lines(_HEADINGS, rows)
     yield heading
     for start, entry in zip(starts, entries, strict=True):
@@ -65,7 +65,7 @@ def timeline_lines(
         yield Text(_INDENT + command + " --commands" * all_commands, "cyan")
 
 
-def _authors(entry: "TimelineEntry") -> str:
+def _format_authors(entry: "TimelineEntry") -> str:
     names = [author_name(one.username, one.label, one.key_id) for one in entry.authors]
     others = f" +{len(names) - 1}" if len(names) > 1 else ""
     return _shortened(names[0], _AUTHOR_WIDTH - len(others)) + others if names else "-"
