@@ -43,7 +43,7 @@ def timeline_lines(
     heading, *starts = aligned_lines(_HEADINGS, rows)
     yield heading
     for start, entry in zip(starts, entries, strict=True):
-        first, *others = _changes(timeline.path, entry, _WIDTH - start.cell_len)
+        first, *others = _format_change_counts(timeline.path, entry, _WIDTH - start.cell_len)
         yield start + first
         yield from (Text(" " * start.cell_len) + line for line in others)
         if entry.damage is not None:
@@ -71,7 +71,7 @@ def _format_authors(entry: "TimelineEntry") -> str:
     return _shortened(names[0], _AUTHOR_WIDTH - len(others)) + others if names else "-"
 
 
-def _changes(directory: str, entry: "TimelineEntry", width: int) -> list[Text]:
+def _format_change_counts(directory: str, entry: "TimelineEntry", width: int) -> list[Text]:
     """Return the counts of an entry and an example, on as many lines as the width requires."""
     counts = {
         "restored": entry.restored,
