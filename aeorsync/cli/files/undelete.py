@@ -61,7 +61,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         reasons = dict.fromkeys(done.missing, _NO_CONTENT) | dict.fromkeys(done.taken, _TAKEN)
         shortfall = RestoreFailures(reasons, private=done.private)
         target.refill(shortfall)
-    hint = [] if isinstance(found, Undeleted) else _hint(where, found.inside)
+    hint = [] if isinstance(found, Undeleted) else _format_undelete_hint(where, found.inside)
     if isinstance(found, _NotDeleted) and not (target.changed_here or shortfall):
         reason = found.error.told or found.error.message
         if hint:
@@ -193,7 +193,7 @@ def _outermost(deleted: Sequence[Trashed]) -> list[str]:
     return sorted(path for path in paths if paths.isdisjoint(ancestors(TreePath(path))))
 
 
-def _hint(where: ServerPath, deleted: Sequence[Trashed]) -> list[Text]:
+def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list[Text]:
     """Return the commands that bring back what was deleted last in a directory."""
     if not deleted:
         return []
