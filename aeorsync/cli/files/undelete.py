@@ -202,11 +202,11 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list
     if len(paths) > _MAX_COMMANDS:
         command = path_command("restore", where, "--at", exact_time(first - 1))
         return [fact, *command_lines("to return to just before that", command)]
-    commands = (path_command("restore", _inside(where, path)) for path in paths)
+    commands = (path_command("restore", _descendant_server_path(where, path)) for path in paths)
     return [fact, *command_lines("to restore that", *commands)]
 
 
-def _inside(where: ServerPath, path: str) -> ServerPath:
+def _descendant_server_path(where: ServerPath, path: str) -> ServerPath:
     local = where.local and where.local / path[len(where.path) :].lstrip("/")
     return replace(where, path=TreePath(path), local=local)
 
