@@ -61,7 +61,7 @@ def show(ready: Ready, *, as_json: bool) -> None:
         page = io.StringIO()
         is_terminal = sys.stdout.isatty() or None
         console = Console(file=page, force_terminal=is_terminal, highlight=False, soft_wrap=True)
-        for line in _lines(ready, kept):
+        for line in _banner_lines(ready, kept):
             console.print(line)
         text = page.getvalue()
     try:
@@ -114,7 +114,7 @@ def _keep_key(ready: Ready) -> Path:
     return path
 
 
-def _lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
+def _banner_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
     """Yield lines of at most 80 columns; only the key may be longer, to be copied in one piece."""
     yield Text.assemble(
         ("aeorsync", "bold green"), f" {ready.version} is ready on ", (ready.url, "bold")
