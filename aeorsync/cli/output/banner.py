@@ -135,7 +135,7 @@ def _banner_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
     if ready.joined:
         are = "are valid here too" if ready.shares_keys else "are not valid here, nor ours there"
         yield Text(f"  joined {ready.joined}; its keys {are}")
-    yield from _ways_in(ready, kept)
+    yield from _sign_in_lines(ready, kept)
     if ready.root_key or ready.is_open or _has_link(ready):
         yield from _first_steps(ready, kept)
 
@@ -145,7 +145,7 @@ def _has_link(ready: Ready) -> bool:
     return "#" in (ready.console or "")
 
 
-def _ways_in(ready: Ready, kept: Path | None) -> Iterator[Text]:
+def _sign_in_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
     if _has_link(ready):
         text = f"Open this single-use sign-in link in a browser within {LIFE_S // 60} minutes:"
         yield from (Text(), Text(text, "bold"), Text())
