@@ -161,7 +161,7 @@ def _sign_in_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
 
 
 def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
-    program = _program()
+    program = _program_name()
     yield Text("To sync a folder, run in another terminal:")
     login = f"  {program} login {ready.url}"
     if kept and ready.fingerprint:
@@ -190,12 +190,12 @@ def _with_curl(ready: Ready) -> Iterator[Text]:
         yield Text("  KEY=...      # the root key")
     auth = "" if ready.is_open else ' -H "Authorization: Bearer $KEY"'
     if ready.fingerprint:
-        yield Text(f"  {_program()} certificates authority > ca.pem")
+        yield Text(f"  {_program_name()} certificates authority > ca.pem")
         auth = f" --cacert ca.pem{auth}"
     yield Text(f"  curl{auth} {ready.url}/files/")
 
 
-def _program() -> str:
+def _program_name() -> str:
     """Return the name by which this program was called, for commands to copy."""
     called = Path(sys.argv[0])
     if called.name != "aeorsync" or shutil.which("aeorsync") == str(called):
