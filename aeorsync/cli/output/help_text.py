@@ -25,7 +25,7 @@ class _HelpFormatMixin:
     def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401  # typer hides what they are
         """Write the help."""
         width = min(shutil.get_terminal_size().columns, _MAX_WIDTH)
-        formatter.write("\n".join(_lines(self, ctx, width)) + "\n")
+        formatter.write("\n".join(_help_lines(self, ctx, width)) + "\n")
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:  # noqa: ANN401
         """Return what follows the name of the command."""
@@ -50,7 +50,7 @@ def usage(command: Any, ctx: Any) -> list[str]:  # noqa: ANN401  # typer hides w
     return [*pieces, "COMMAND ..."] if hasattr(command, "list_commands") else pieces
 
 
-def _lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: ANN401
+def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: ANN401
     yield f"Usage: {ctx.command_path} {' '.join(usage(command, ctx))}"
     for paragraph in (command.help or "").split("\n\n"):
         yield ""
