@@ -57,18 +57,18 @@ def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: A
         yield from _wrapped(paragraph, width)
     shown = [one for one in command.get_params(ctx) if not one.hidden]
     arguments = [one for one in shown if one.param_type_name == "argument" and one.help]
-    yield from _listed(
+    yield from _format_help_section(
         "Arguments", ((metavar(one), parameter_help(one)) for one in arguments), width
     )
     options = [one for one in shown if one.param_type_name == "option"]
-    yield from _listed("Options", ((flags(one), parameter_help(one)) for one in options), width)
+    yield from _format_help_section("Options", ((flags(one), parameter_help(one)) for one in options), width)
     if hasattr(command, "list_commands"):
         below = [command.commands[name] for name in command.list_commands(ctx)]
         for title, some in groupby(
             (one for one in below if not one.hidden), lambda one: one.rich_help_panel or "Commands"
         ):
             rows = ((one.name, (one.help or "").partition("\n\n")[0]) for one in some)
-            yield from _listed(title, rows, width)
+            yield from _format_help_section(title, rows, width)
     if command.epilog:
         yield from _examples(command.epilog, width)
 
@@ -92,7 +92,7 @@ def parameter_help(one: Any) -> str:  # noqa: ANN401
     return f"{text} (default {one.default})" if is_told else text
 
 
-def _listed(title: str, rows: Iterable[tuple[str, str]], width: int) -> Iterator[str]:
+def _format_help_section(title: str, rows: Iterable[tuple[str, str]], width: int) -> Iterator[str]:
     table = list(rows)
     if not table:
         return
