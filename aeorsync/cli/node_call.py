@@ -110,7 +110,9 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
     if isinstance(error, UnconfirmedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnauthorizedError | DeniedError):
-        return CommandError(hints.refusal(node, error, error_text(error)), Exit.NODE_REFUSED)
+        return CommandError(
+            hints.explain_key_refusal(node, error, error_text(error)), Exit.NODE_REFUSED
+        )
     return CommandError(error_text(error), exit_code_of(error))
 
 

@@ -73,9 +73,14 @@ def diff(
     async def look(client: "BaseClient") -> list[tuple[str, bytes]]:
         sides = await _select_versions(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > comparing.MAX_COMPARED:
-            sizes = " and ".join(f"{size(one.size)} in {_describe_version(one)}" for one in sides if one)
+            sizes = " and ".join(
+                f"{size(one.size)} in {_describe_version(one)}" for one in sides if one
+            )
             raise CommandError(f"{where.path} is too large to compare: {sizes}")
-        return [(_describe_version(one), await _read_version_bytes(client, where.path, one)) for one in sides]
+        return [
+            (_describe_version(one), await _read_version_bytes(client, where.path, one))
+            for one in sides
+        ]
 
     old, new = run_on_paths([where], look, PrivateCheck.MARKER)
     if old == new:

@@ -102,7 +102,9 @@ def history(
             where, found, found.timeline, all_commands=all_commands, as_json=caller.as_json
         )
         if found.is_deleted:
-            raise CommandError(_explain_no_versions(where) or f"{where.path} was deleted", Exit.NOT_FOUND)
+            raise CommandError(
+                _explain_no_versions(where) or f"{where.path} was deleted", Exit.NOT_FOUND
+            )
         return
     if before is not None or all_commands:
         reason = found.no_timeline or f"{where.path} is a file"
@@ -206,7 +208,9 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
 
     found = msgspec.convert(reply, History)
     versions = merge_versions(found.history, found.kept)
-    rows = [_format_version_row(one, before) for one, before in pairwise([*versions, None]) if one][:limit]
+    rows = [
+        _format_version_row(one, before) for one, before in pairwise([*versions, None]) if one
+    ][:limit]
     heading, *lines = aligned_lines(("WRITTEN", "STATUS", "SIZE", "CHANGE", "BY"), rows)
     yield heading
     for line, one in zip(lines, versions, strict=False):

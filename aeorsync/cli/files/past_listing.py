@@ -41,7 +41,10 @@ async def list_at(
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
         return PastListing([_renamed(entry, path)], [], [])
-    found = {entry.path: entry for entry in await _list_current_entries(client, then, recursive=recursive)}
+    found = {
+        entry.path: entry
+        for entry in await _list_current_entries(client, then, recursive=recursive)
+    }
     # A folder without an entry of its own existed only while it had contents.
     implied = {at for at, one in found.items() if one.is_folder and not one.created_at}
     await then.ask(client)  # the walk may include changes made since the first request
@@ -77,7 +80,9 @@ async def list_at(
     return PastListing([found[at] for at in ordered], unknown_paths, private)
 
 
-async def _list_current_entries(client: BaseClient, then: PastFolder, *, recursive: bool) -> list[Entry]:
+async def _list_current_entries(
+    client: BaseClient, then: PastFolder, *, recursive: bool
+) -> list[Entry]:
     """Return the present entries that a listing needs; none if the path is not a folder now."""
     try:
         if not (await client.stat(then.path)).is_folder:
@@ -99,7 +104,9 @@ async def _list_current_entries(client: BaseClient, then: PastFolder, *, recursi
 
 def _changed_children(then: PastFolder) -> set[str]:
     """Return the entries of a folder at or below which something was different."""
-    return {_direct_child_path(then.path, at) for at in (*then.changes, *then.unknown, *then.private)}
+    return {
+        _direct_child_path(then.path, at) for at in (*then.changes, *then.unknown, *then.private)
+    }
 
 
 def _direct_child_path(folder: str, path: str) -> str:

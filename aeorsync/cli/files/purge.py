@@ -238,7 +238,9 @@ def _format_purge_counts(found: Reply, *, old_versions: bool) -> Text:
     if old_versions:
         what = f"{count(contents, 'old or deleted version')} of {files}"
     names = found["snapshots"]
-    also = f", also in {count(len(names), 'snapshot')}: {_format_first_names(names)}" if names else ""
+    also = (
+        f", also in {count(len(names), 'snapshot')}: {_format_first_names(names)}" if names else ""
+    )
     return Text(f"{printable(str(found['path']))}: {what}{also}")
 
 
@@ -263,12 +265,15 @@ def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Ite
         return
     if found["copies"]:
         yield Text(
-            f"The same content is kept at these other paths: {_format_first_names(found['copies'])}", "yellow"
+            f"The same content is kept at these other paths: {_format_first_names(found['copies'])}",
+            "yellow",
         )
     if _was_root(where):
         yield Text(_DELETED.format(_purge_command(where, where.path + SUFFIX)))
     elif earlier := [one["path"] for one in found.get("earlier_paths", ())]:
-        yield Text(f"Versions under earlier paths are kept: {_format_first_names(earlier)}", "yellow")
+        yield Text(
+            f"Versions under earlier paths are kept: {_format_first_names(earlier)}", "yellow"
+        )
 
 
 def _format_first_names(names: Sequence[str]) -> str:
@@ -350,8 +355,12 @@ def _draw_all(reply: Reply) -> Iterable[Text]:
             drawn += _wrap_indented("only its old versions", "dim")
         elif one["entries"]:
             entries = count(one["entries"], "entry", "entries")
-            drawn += _wrap_indented(f"{entries} there again, perhaps with the same content", "yellow")
-            drawn += _format_pending_nodes(one) or _wrap_indented("all nodes have removed the earlier ones", "dim")
+            drawn += _wrap_indented(
+                f"{entries} there again, perhaps with the same content", "yellow"
+            )
+            drawn += _format_pending_nodes(one) or _wrap_indented(
+                "all nodes have removed the earlier ones", "dim"
+            )
             continue
         drawn += _format_pending_nodes(one) or _wrap_indented("gone from all nodes", "green")
     return drawn

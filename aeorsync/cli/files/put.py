@@ -110,7 +110,9 @@ class _Uploader:
             goal = _destination_path(to.path, sources[0]) if is_into else to.path
             if is_into and not private and await PrivateRootFinder(client).is_root(goal):
                 raise ConflictError(f"{goal}: {_PRIVATE}")
-            await run_jobs([self._make_upload_job(client, sources[0], goal)], self._report, alone=True)
+            await run_jobs(
+                [self._make_upload_job(client, sources[0], goal)], self._report, alone=True
+            )
 
     async def _kind(self, client: BaseClient, path: str) -> str | None:
         """Return the kind of a path on the server; None if it does not exist for this key."""
@@ -125,7 +127,9 @@ class _Uploader:
                 f"{path} is a {kind} on the server, not a folder; nothing was changed"
             )
 
-    async def _upload_into_folder(self, client: BaseClient, sources: Sequence[Path], path: str) -> None:
+    async def _upload_into_folder(
+        self, client: BaseClient, sources: Sequence[Path], path: str
+    ) -> None:
         """Store each source in a folder."""
         beside: dict[Path, list[str]] = defaultdict(list)
         jobs = []

@@ -75,7 +75,9 @@ class TargetFolder:
         self._root = root
         self._scope = scope
         self._flaws = {
-            path: flaw for path, remote in found.items() if (flaw := _unsafe_path_reason(path, remote))
+            path: flaw
+            for path, remote in found.items()
+            if (flaw := _unsafe_path_reason(path, remote))
         }
         self._found = {**_ancestor_folder_states(found.keys() - self._flaws.keys()), **found}
         self._report = report

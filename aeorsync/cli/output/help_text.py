@@ -61,7 +61,9 @@ def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: A
         "Arguments", ((metavar(one), parameter_help(one)) for one in arguments), width
     )
     options = [one for one in shown if one.param_type_name == "option"]
-    yield from _format_help_section("Options", ((flags(one), parameter_help(one)) for one in options), width)
+    yield from _format_help_section(
+        "Options", ((flags(one), parameter_help(one)) for one in options), width
+    )
     if hasattr(command, "list_commands"):
         below = [command.commands[name] for name in command.list_commands(ctx)]
         for title, some in groupby(

@@ -41,7 +41,7 @@ def _login_command(node: Target) -> str:
     return f"aeorsync login {node.url}{next(flags, '')}"
 
 
-def refusal(node: Target, error: Exception, message: str) -> str:
+def explain_key_refusal(node: Target, error: Exception, message: str) -> str:
     """Return why a server refuses the key, and what to do."""
     if isinstance(error, ReadOnlyError):
         return message  # no key may do it

@@ -95,7 +95,7 @@ def explain_failure(error: Exception, folder: SyncFolder, node: Target | None) -
         if isinstance(error, UnauthorizedError) and is_stored(node):
             return hints.access_revoked(node)
         if isinstance(error, UnauthorizedError | DeniedError):
-            return hints.refusal(node, error, reason)
+            return hints.explain_key_refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown:
             return hints.unknown_authority(node)
     if isinstance(error, OtherFolderError) and not isinstance(error, PrivateFolderError):

@@ -93,7 +93,10 @@ def test_the_advice_for_a_refused_key_names_the_profile_that_has_it(aeorsync: Ca
     aeorsync("login", B, give=b"second")
     assert hints.access_revoked(target(B, None)).endswith(f"aeorsync login {B}")
     node = target(A, None)
-    for advice in (hints.access_revoked(node), hints.refusal(node, UnauthorizedError("no"), "no")):
+    for advice in (
+        hints.access_revoked(node),
+        hints.explain_key_refusal(node, UnauthorizedError("no"), "no"),
+    ):
         assert advice.endswith(f"aeorsync login {A} --profile a.example")
 
 
