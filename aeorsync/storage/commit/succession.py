@@ -79,7 +79,7 @@ class ArrivalRecorder:
         is_first = all(one.is_purge for one in old)
         for new in after.versions:
             if new not in old:
-                inherited = self._inherited(key, before, after, new)
+                inherited = self._find_inherited_arrival(key, before, after, new)
                 arrival = inherited or Arrival(self._written_ms(new), is_first)
                 self._new.append(
                     (key, new.dot, arrival if _needs_record(new, arrival, old) else None)
@@ -107,7 +107,7 @@ class ArrivalRecorder:
     def _is_fresh(self, version: Version) -> bool:
         return version.stamp > self._draft.view.head.stamp
 
-    def _inherited(
+    def _find_inherited_arrival(
         self, key: bytes, before: Entry | None, after: Entry, new: Version
     ) -> Arrival | None:
         """Return the arrival that a new version inherits, or None if it is not an heir."""
