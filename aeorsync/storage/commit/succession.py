@@ -86,7 +86,7 @@ class ArrivalRecorder:
                 )
         if before is not None and (len(old) > 1 or old[0].updated > self._draft.stamp_ms):
             # Write separate records, because the dots in between belong to other operations.
-            for version in self._undated(key, before, after):
+            for version in self._find_undated_versions(key, before, after):
                 self._write([version])
 
     def finish(self) -> None:
@@ -126,7 +126,7 @@ class ArrivalRecorder:
         # A version dated in the future is rewritten once the clock is correct.
         return arrival._replace(when_ms=min(arrival.when_ms, self._draft.stamp_ms))
 
-    def _undated(self, key: bytes, before: Entry, after: Entry) -> Iterator[NewVersion]:
+    def _find_undated_versions(self, key: bytes, before: Entry, after: Entry) -> Iterator[NewVersion]:
         """Yield the replaced versions whose stamps will not show their arrival time.
 
         A state may have arrived earlier, in a concurrent version. A stamp is also clamped to the
