@@ -119,10 +119,10 @@ class ArrivalRecorder:
         if new.deleted:
             # A deletion restored into a conflict has its old stamp and supersedes nothing.
             is_rewritten = len(after.versions) > 1 and not self._is_fresh(new)
-            return None if is_rewritten else self._earliest(key, before, old)
+            return None if is_rewritten else self._find_earliest_arrival(key, before, old)
         if self._is_kept(key, old):
             return None  # that record ends where the new version begins
-        arrival = self._earliest(key, before, old)
+        arrival = self._find_earliest_arrival(key, before, old)
         # A version dated in the future is rewritten once the clock is correct.
         return arrival._replace(when_ms=min(arrival.when_ms, self._draft.stamp_ms))
 
@@ -135,12 +135,12 @@ class ArrivalRecorder:
         visible = visible_versions(before)
         for old in (visible.winner, *visible.losers):
             if not (old.deleted or old in after.versions or self._recorded(key, old)):
-                arrival = self._earliest(key, before, old)
+                arrival = self._find_earliest_arrival(key, before, old)
                 is_cut = old.updated > self._draft.stamp_ms and self._is_kept(key, old)
                 if is_cut or arrival.when_ms != old.updated:
                     yield key, old.dot, arrival
 
-    def _earliest(self, key: bytes, entry: Entry, version: Version) -> Arrival:
+    def _find_earliest_arrival(self, key: bytes, entry: Entry, version: Version) -> Arrival:
         """Return when the state of a live version arrived; equal versions are shown as one."""
         return min(
             self._recorded(key, one) or Arrival(one.updated, not one.vector)
