@@ -134,7 +134,7 @@ class ArrivalRecorder:
         """
         visible = visible_versions(before)
         for old in (visible.winner, *visible.losers):
-            if not (old.deleted or old in after.versions or self._recorded(key, old)):
+            if not (old.deleted or old in after.versions or self._find_recorded_arrival(key, old)):
                 arrival = self._find_earliest_arrival(key, before, old)
                 is_cut = old.updated > self._draft.stamp_ms and self._is_kept(key, old)
                 if is_cut or arrival.when_ms != old.updated:
@@ -143,12 +143,12 @@ class ArrivalRecorder:
     def _find_earliest_arrival(self, key: bytes, entry: Entry, version: Version) -> Arrival:
         """Return when the state of a live version arrived; equal versions are shown as one."""
         return min(
-            self._recorded(key, one) or Arrival(one.updated, not one.vector)
+            self._find_recorded_arrival(key, one) or Arrival(one.updated, not one.vector)
             for one in entry.versions
             if one is version or is_same_state(one, version)
         )
 
-    def _recorded(self, key: bytes, version: Version) -> Arrival | None:
+    def _find_recorded_arrival(self, key: bytes, version: Version) -> Arrival | None:
         return self._stored.find(key, version.dot) or self._pending(key, version)
 
     def _pending(self, key: bytes, version: Version) -> Arrival | None:
