@@ -206,7 +206,7 @@ class Repository(PlainRepository):
         Raises `BadRequestError` if a file cannot be assembled. The error's ``path`` names the
         file.
         """
-        ended = self._writer.sweep_guard.prove()
+        ended = self._writer.sweep_guard.register_upload()
         contents = compose(self._store, plans, known)
         for content in contents:
             ended(content)

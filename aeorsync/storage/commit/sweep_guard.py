@@ -43,7 +43,7 @@ _MAX_PROVEN = 4096
 class SweepGuard:
     """Checks the chunks of new files.
 
-    Any thread may call `prove`. Only the writer thread may call the other methods.
+    Any thread may call `register_upload`. Only the writer thread may call the other methods.
     """
 
     def __init__(self, store: Store, placement: Callable[[], ContentPlacement]) -> None:
@@ -56,7 +56,7 @@ class SweepGuard:
         self._sweeps = 0
         self._proven: dict[Content, int] = {}
 
-    def prove(self) -> Callable[[Content], None]:
+    def register_upload(self) -> Callable[[Content], None]:
         """Register the start of an upload, and return a callback for the finished content."""
         began = self._sweeps
 
