@@ -100,7 +100,7 @@ class TreeRetention:
         else:
             self.keep_everything()
 
-    def doubt(self, root: bytes) -> None:
+    def mark_damaged(self, root: bytes) -> None:
         """Mark a complete tree as damaged, so that it is checked and fetched again."""
         if COMPLETE.at(root.hex()).read(self._store):
             LOST.at(root.hex()).write(self._store, value=True)
