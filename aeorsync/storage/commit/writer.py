@@ -94,7 +94,7 @@ class KnowledgeTracker:
         self._learnt: dict[int, int] = {}
         self._minted: dict[int, int] = {}
 
-    def doubt(self) -> None:
+    def invalidate_cache(self) -> None:
         """Invalidate the cached local records, which another process may have written."""
         self._doubts += 1
 
@@ -359,7 +359,7 @@ class Writer:
         # If the store has lost commits, its feed continues from here.
         self._notified_seq = min(self._notified_seq, head.seq)
         if self._notified_seq < head.seq:
-            self.knowledge.doubt()
+            self.knowledge.invalidate_cache()
         while self._notified_seq < head.seq:
             rows = tuple(self._store.changes(self._notified_seq, _PAGE))
             if not rows:
