@@ -317,7 +317,7 @@ class Writer:
         group: list[_Operation] = []
         try:
             while True:
-                with suppress(StaleError), self._store.turn(), self._leading():
+                with suppress(StaleError), self._store.turn(), self._reserve_listeners():
                     # Take the group only now, since more operations arrive while waiting for the
                     # lock.
                     group = group or self._take_group()
@@ -338,7 +338,7 @@ class Writer:
                 operation.future.set_exception(failure)
 
     @contextmanager
-    def _leading(self) -> Iterator[None]:
+    def _reserve_listeners(self) -> Iterator[None]:
         """Announce other processes' commits, then reserve the listeners for this thread."""
         with self._notify_lock:
             self._notify_external_commits()
