@@ -321,7 +321,7 @@ class Writer:
                     # Take the group only now, since more operations arrive while waiting for the
                     # lock.
                     group = group or self._take_group()
-                    results = self._attempt(group)
+                    results = self._try_commit_group(group)
                     break
         except Exception as error:  # noqa: BLE001 - every caller gets it from its future
             for operation in group or self._take_group():
@@ -384,7 +384,7 @@ class Writer:
             _call(listener, committed)
         self._notified_seq = committed.head.seq
 
-    def _attempt(self, group: list[_Operation]) -> list[tuple[Any, Exception | None]]:
+    def _try_commit_group(self, group: list[_Operation]) -> list[tuple[Any, Exception | None]]:
         """Run a group on a new draft, commit it and notify the listeners.
 
         Returns a value or an error for each operation. Raises `StaleError`, with nothing changed,
