@@ -379,9 +379,9 @@ class _CollectionRun:
             self._check_stop()
             after, done = rows[-1].id, done + len(rows)
             self.progress("sweeping", done, max(done, total))
-            yield self._dead(rows)
+            yield self._find_unused_chunks(rows)
 
-    def _dead(self, rows: list[ChunkRow]) -> list[ChunkRow]:
+    def _find_unused_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
         marked, before = self._marking.chunks, self.terms.before
         released = self._marking.released if self.terms.released else ()
         return [
@@ -394,7 +394,7 @@ class _CollectionRun:
         """In the writer thread: sweep those chunks that are still unused."""
         if not self._may_sweep():
             return []
-        dead, released = self._dead(rows), self.terms.released
+        dead, released = self._find_unused_chunks(rows), self.terms.released
         # A client that was told a released chunk exists must upload it again to commit it.
         before, permit = (NEVER_MS, released.permit) if released else (self.terms.before, b"")
         if self._store.sweep((), [row.id for row in dead], before, permit):
