@@ -55,7 +55,7 @@ async def purge_regularly(repository: Repository, purging: PurgeWorker) -> None:
         if (head.root, head.graves) != done:
             began, done = loop.time(), None
             try:
-                if await bridge.run(purging.carry_out):
+                if await bridge.run(purging.process_purges):
                     done = head.root, head.graves
             except AeorError as error:
                 _log.warning("a purge has to wait", reason=error.message)

@@ -92,7 +92,7 @@ class PurgeWorker:
         # Trees that were incomplete on this node.
         self._awaited: set[tuple[bytes, bytes]] = set()
 
-    def carry_out(self) -> bool:
+    def process_purges(self) -> bool:
         """Perform all currently possible work, and return whether this node is finished.
 
         Raises `UnavailableError` if the content cannot be removed yet; retry later.

@@ -78,7 +78,7 @@ def test_purge_removes_only_the_chunks_of_purged_files(call: Browser) -> None:
     snapshot(call, "monday")
     call("POST", "/system/purges", json={"path": "/a/secret"})
     purging = PurgeWorker(repository, Collector(repository, wall), wall, lambda: None)
-    assert any(purging.carry_out() for _ in range(4))
+    assert any(purging.process_purges() for _ in range(4))
     names = [chunk_id(text) for text in (b"hunter1", b"hunter2", b"stays")]
     assert repository.missing(names) == set(names[:2])
     [item] = call.json("GET", "/system/purges")["items"]

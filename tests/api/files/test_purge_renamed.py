@@ -46,7 +46,7 @@ def test_a_purged_earlier_path_is_neither_listed_nor_readable(call: Browser) -> 
     purge(call, "/a", dry_run=False)
     repository, wall = call.repository, call.here.node.wall
     purging = PurgeWorker(repository, Collector(repository, wall), wall, lambda: None)
-    assert any(purging.carry_out() for _ in range(4))
+    assert any(purging.process_purges() for _ in range(4))
     assert older(call, "/b") == []
     assert call.status("GET", f"/files/b?version={version}") == 404
     assert call.status("POST", "/versions/restore/b", json={"version": version}) == 404

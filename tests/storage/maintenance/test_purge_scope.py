@@ -65,7 +65,7 @@ def test_history_and_snapshots_behind_a_filter_stay(edge: Repository, clock: Fak
     purging = PurgeWorker(
         edge, Collector(edge, clock), clock, lambda: None, lambda _, path: FILTER.passes(path)
     )
-    assert any(purging.carry_out() for _ in range(4))
+    assert any(purging.process_purges() for _ in range(4))
     assert before
     assert (past_of(edge, OWN), past_of(edge, SHARED)) == (before, [])
     assert in_snapshot(edge) == {OWN: b"second"}

@@ -87,7 +87,7 @@ def in_snapshot(node: Repository) -> dict[str, bytes]:
 def carry_out(node: Repository, clock: FakeClock) -> bool:
     """Run a node's purge work, as its background task does."""
     purging = PurgeWorker(node, Collector(node, clock), clock, lambda: None)
-    return any(purging.carry_out() for _ in range(4))
+    return any(purging.process_purges() for _ in range(4))
 
 
 def share(target: Repository, source: Repository) -> None:
@@ -340,7 +340,7 @@ def test_purge_is_incomplete_if_the_node_stops_before_compaction(
     )
     purging = PurgeWorker(here, collector, clock, lambda: None)
     with suppress(UnavailableError):
-        any(purging.carry_out() for _ in range(4))
+        any(purging.process_purges() for _ in range(4))
     assert carry_out(here, clock)
     assert traces_on_disk(tmp_path, SECRET, OLDER) == []
 
@@ -379,7 +379,7 @@ def test_later_snapshots_of_others_cause_no_further_collection(
     exchange(here, there)
     purge(here)
     purging = PurgeWorker(here, Collector(here, clock), clock, lambda: None)
-    while not purging.carry_out():
+    while not purging.process_purges():
         pass
     pull(there, here)
     assert carry_out(there, clock)
@@ -387,9 +387,9 @@ def test_later_snapshots_of_others_cause_no_further_collection(
     put(there, "/new", b"x")
     snapshot(there, "tuesday")
     pull(here, there)
-    assert not purging.carry_out()
+    assert not purging.process_purges()
     share(here, there)
-    assert purging.carry_out()
+    assert purging.process_purges()
     assert left(here) == [{1: "", 2: ""}]
 
 
