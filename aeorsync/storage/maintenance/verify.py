@@ -299,7 +299,7 @@ class _VerificationRun:
                 )
         elif version.deleted:
             # The chunks of a deleted file may be missing, but must not be damaged.
-            if self._damaged and not self._damaged.isdisjoint(self._needed(content)):
+            if self._damaged and not self._damaged.isdisjoint(self._find_required_chunks(content)):
                 self._failed.append(_UnreadableFile(path, content, where))
         elif version.kind == Kind.FILE:
             self._check_file(path, content, where, may_lack=may_lack)
@@ -311,14 +311,14 @@ class _VerificationRun:
             return
         if may_lack and self._is_elsewhere(content):
             self.found.elsewhere += 1
-        elif self._absent is None or not self._damaged.isdisjoint(self._needed(content)):
+        elif self._absent is None or not self._damaged.isdisjoint(self._find_required_chunks(content)):
             self._failed.append(_UnreadableFile(path, content, where))
         else:
             self._absent.add(content.hash)
 
     def _is_elsewhere(self, content: Content) -> bool:
         """Whether chunks of a file are missing, but none was damaged or lost here."""
-        needed = self._needed(content)
+        needed = self._find_required_chunks(content)
         lost = self._repository.damage.is_lost
         return self._damaged.isdisjoint(needed) and not any(map(lost, needed))
 
@@ -329,7 +329,7 @@ class _VerificationRun:
             return error.message
         return None
 
-    def _needed(self, content: Content) -> set[bytes]:
+    def _find_required_chunks(self, content: Content) -> set[bytes]:
         """Return the ids of a file's chunks, as far as its manifest can be read."""
         needed = {name for name, _ in references(content.refs)}
         with suppress(CorruptError):
@@ -380,7 +380,7 @@ class _VerificationRun:
 
     def _chunks_of_failed_files(self) -> set[bytes]:
         """Return the ids of all chunks of the unreadable files, as far as they are known."""
-        return {name for failed in self._failed for name in self._needed(failed.content)}
+        return {name for failed in self._failed for name in self._find_required_chunks(failed.content)}
 
     def _repair(self) -> None:
         self._store.quarantine(self._damaged)
