@@ -254,7 +254,7 @@ class Authenticator:
             return _CachedKey(age, record, None)
         if record is None or access is None:
             return _CachedKey(age, None, None)  # a key whose user was deleted counts as revoked
-        return _CachedKey(age, record, access, self.node.accounts.family(record))
+        return _CachedKey(age, record, access, self.node.accounts.find_ancestor_key_id(record))
 
     def _claims(self, token: str) -> Claims:
         now = self.node.wall.now_ms() // 1000

@@ -109,7 +109,7 @@ class Accounts:
             return has_store(view, root)
         return False
 
-    def family(self, record: KeyRecord) -> UUID:
+    def find_ancestor_key_id(self, record: KeyRecord) -> UUID:
         """Return the id of the root-issued key from which this key descends."""
         for _ in range(MAX_KEYS):
             maker = None if record.made_by is None else self.by_id(record.made_by)
