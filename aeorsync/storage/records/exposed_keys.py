@@ -87,7 +87,7 @@ class ExposedKeys:
             if self._walked is not None:
                 more = self._walk(view, position, self._walked)
             else:
-                more = self._follow(view, position)
+                more = self._scan_next_changes(view, position)
             self._position = position
             if not more:
                 self.found = tuple(self._find_exposed(view, position))
@@ -120,7 +120,7 @@ class ExposedKeys:
         self._walked = None
         return True
 
-    def _follow(self, view: View, position: _Position) -> bool:
+    def _scan_next_changes(self, view: View, position: _Position) -> bool:
         """Scan the next changes in the feed."""
         number = min(STEP, view.head.seq - position.seq)
         if number <= 0:
