@@ -136,7 +136,7 @@ class ExposedKeys:
             path, entry = paths.from_key(key), view.entry(key)
             contents = [] if entry is None else [one.content for one in entry.versions]
             small = [one for one in contents if 0 < one.size <= _MAX_BYTES]
-            texts = [text for text in map(self._text, small) if _is_key(path, text)]
+            texts = [text for text in map(self._read_small_file, small) if _is_key(path, text)]
             if not (texts or small):
                 position.keys.discard(key)
             elif texts:
@@ -145,7 +145,7 @@ class ExposedKeys:
                 if is_live or is_valid:
                     yield ExposedKey(path, _data_folder(view, path), is_valid, not is_live)
 
-    def _text(self, content: Content) -> bytes:
+    def _read_small_file(self, content: Content) -> bytes:
         """Return the content of a small file, or empty bytes if it is unavailable."""
         try:
             return b"".join(self._reader.read(content))
