@@ -97,18 +97,18 @@ class Members:
     def _prepare_exchange(self, node_ids: Collection[int]) -> None:
         """Prepare the records of former members for an exchange with the given nodes."""
         if self.left().isdisjoint(node_ids):
-            self._rewrite(_LEFT.read(self._repository) or (), left=True)
+            self._set_left_marks(_LEFT.read(self._repository) or (), left=True)
         else:
-            self._rewrite(_marked(self._children()), left=False)
+            self._set_left_marks(_marked(self._children()), left=False)
             _LEFT.remove(self._repository)
 
     def restore_if_met(self, linked: Collection[int]) -> None:
         """Restore members marked as left if this node is one of them or connected to one."""
         marked = _marked(self._children())
         if not marked.isdisjoint((*linked, self._repository.head.node)):
-            self._rewrite(marked, left=False)
+            self._set_left_marks(marked, left=False)
 
-    def _rewrite(self, node_ids: Collection[int], *, left: bool) -> None:
+    def _set_left_marks(self, node_ids: Collection[int], *, left: bool) -> None:
         """Set or clear the ``left`` mark of member records. Removals are not changed."""
         states = {node: self._store(_Record(node, left=left)) for node in node_ids}
 
