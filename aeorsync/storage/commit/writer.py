@@ -376,12 +376,12 @@ class Writer:
         ]
         for inside, follower in self._followers if records else ():
             if some := [change for change in records if change.key.startswith(inside)]:
-                _call(follower, some)
+                _call_listener(follower, some)
         if stores := [one for one in committed.changes if one.key.endswith(KDF_KEY_ENDING)]:
             for follower in self._store_followers:
-                _call(follower, stores)
+                _call_listener(follower, stores)
         for listener in self._listeners:
-            _call(listener, committed)
+            _call_listener(listener, committed)
         self._notified_seq = committed.head.seq
 
     def _try_commit_group(self, group: list[_Operation]) -> list[tuple[Any, Exception | None]]:
@@ -448,7 +448,7 @@ class Writer:
         return value, None
 
 
-def _call(callback: Callable[[T], None], event: T) -> None:
+def _call_listener(callback: Callable[[T], None], event: T) -> None:
     try:
         callback(event)
     except Exception as error:  # noqa: BLE001 - the commit is durable; call the others
