@@ -91,7 +91,7 @@ def _compose(
     store: Store, plans: Sequence[FilePlan], sizes: Mapping[bytes, int], known: KnownHashes
 ) -> list[Content]:
     made: dict[bytes, bytes] = {}
-    drafts = [_draft(plan, sizes, made) for plan in plans]
+    drafts = [_build_manifest(plan, sizes, made) for plan in plans]
     if made:
         store.put_chunks([pack(name, body) for name, body in made.items()])
     reader = FileReader(store)
@@ -112,7 +112,7 @@ def refusal(path: str, text: str, **details: object) -> BadRequestError:
     return error
 
 
-def _draft(
+def _build_manifest(
     plan: FilePlan, sizes: Mapping[bytes, int], made: dict[bytes, bytes]
 ) -> tuple[int, bytes, int]:
     """Return depth, references and size of a file; add the pieces of its manifest to ``made``."""
