@@ -151,7 +151,7 @@ def _content(
     """Return the content of a file; read its bytes if the hash is not known yet."""
     depth, refs, size = draft
     claimed_hash = plan.content_hash
-    found = _recognized(plan, draft, known)
+    found = _find_known_content(plan, draft, known)
     if found is None:
         found = Content(claimed_hash or b"", size, depth, refs)
         try:
@@ -165,7 +165,7 @@ def _content(
     return found
 
 
-def _recognized(
+def _find_known_content(
     plan: FilePlan, draft: tuple[int, bytes, int], known: KnownHashes
 ) -> Content | None:
     """Return the content of a file whose hash is known without reading it, or None."""
