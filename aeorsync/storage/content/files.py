@@ -185,7 +185,7 @@ class FileReader:
         """Return the verified plain bytes of one chunk, or raise `LostChunkError`."""
         found = self._store.chunks([name])
         if not found:
-            raise _missing([name])
+            raise _lost_chunk_error([name])
         return self._unpack(found[0])
 
     def piece(self, name: bytes) -> bytes:
@@ -291,7 +291,7 @@ class FileReader:
             if name not in found:
                 if not self._may_lack():
                     self._store.quarantine(lost)
-                raise _missing(lost)
+                raise _lost_chunk_error(lost)
             plain = self._unpack(found[name])
             if len(plain) != size:
                 raise CorruptError(
@@ -333,7 +333,7 @@ def lacking(
     return {name: size for name, size in data.items() if name in unknown}, False
 
 
-def _missing(names: Sequence[bytes]) -> LostChunkError:
+def _lost_chunk_error(names: Sequence[bytes]) -> LostChunkError:
     return LostChunkError(f"chunk {names[0].hex()} is missing from this node", names)
 
 
