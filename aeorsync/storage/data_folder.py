@@ -108,7 +108,7 @@ class DataFolder:
             write_once(self.path / _UNSHOWN, f"{key}\n".encode(), mode=0o600)
         except OSError as error:
             text = f"{self.path / _UNSHOWN} cannot be written: {error.strerror}"
-            raise _unusable(text) from error
+            raise _unusable_data_error(text) from error
 
     def forget_unshown(self) -> None:
         """Remove the undisplayed root key. If this fails, the next start displays it again."""
@@ -142,17 +142,17 @@ class DataFolder:
                     " folder"
                 )
             if not os.access(path.parent, os.W_OK | os.X_OK):
-                raise _unusable(f"{path.parent} cannot be written to by this user")
+                raise _unusable_data_error(f"{path.parent} cannot be written to by this user")
             return
         if not path.is_dir():
-            raise _unusable(f"{path} is not a folder; choose another with -D")
+            raise _unusable_data_error(f"{path} is not a folder; choose another with -D")
         if os.statvfs(path).f_flag & os.ST_RDONLY:
             raise _not_yet(f"{path} is on a file system that can only be read")
         if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
-            raise _unusable(f"{path} cannot be written to by this user")
+            raise _unusable_data_error(f"{path} cannot be written to by this user")
         names = {entry.name for entry in path.iterdir()}
         if names and not names & _KNOWN_FILES:
-            raise _unusable(f"{path} holds other files; choose a new or an empty folder with -D")
+            raise _unusable_data_error(f"{path} holds other files; choose a new or an empty folder with -D")
         self._check_whole()
 
     def _is_there(self) -> bool:
@@ -168,7 +168,7 @@ class DataFolder:
                 self._check_whole()
                 if (self.path / "ledger.sqlite3").exists():
                     raise self.shared_store_error()
-                raise _unusable(
+                raise _unusable_data_error(
                     f"no node has its data in {self.path}; nothing was changed. Name the folder"
                     " that the node was started with: -D FOLDER"
                 )
@@ -176,7 +176,7 @@ class DataFolder:
 
     def shared_store_error(self) -> StartupError:
         """Return the error for a command that needs the data, which is in a shared store."""
-        return _unusable(
+        return _unusable_data_error(
             "the data of this node is in PostgreSQL and S3, not in a folder: ask the running node"
             " instead, by POST /system/gc, /system/tasks/verify, /versions/export or"
             " /versions/import; its keys are in its identity file"
@@ -189,13 +189,13 @@ class DataFolder:
             return
         with suppress(FileNotFoundError):
             location = (self.path / _MOVED).read_text("utf-8")
-            raise _unusable(
+            raise _unusable_data_error(
                 f"the data that was in {self.path} has been moved to {location}; start the node"
                 " there, and name another folder by -D"
             )
         if any(pack.stat().st_size > len(MAGIC) for pack in packs.glob("*.pack")):
             word = "empty" if database.exists() else "gone"
-            raise _unusable(
+            raise _unusable_data_error(
                 f"{database} is {word}, and the files beside it are those of a node; {REMEDY}"
             )
 
@@ -216,7 +216,7 @@ class DataFolder:
             self.path.mkdir(mode=0o700, exist_ok=True)
             sync_folder(self.path.absolute().parent)
         except OSError as error:
-            raise _unusable(f"{self.path} cannot be made: {error.strerror}") from error
+            raise _unusable_data_error(f"{self.path} cannot be made: {error.strerror}") from error
 
     @property
     def has_key(self) -> bool:
@@ -230,14 +230,14 @@ class DataFolder:
             return SigningKey.from_file(decode_text(path.read_bytes()))
         except OSError as error:
             text = f"{path} cannot be read: {error.strerror}; {_KEY_REMEDY}"
-            raise _unusable(text) from error
+            raise _unusable_data_error(text) from error
         except (UnicodeDecodeError, BadRequestError) as error:
             text = f"{path} holds no signing key, or a damaged one; {_KEY_REMEDY}"
-            raise _unusable(text) from error
+            raise _unusable_data_error(text) from error
 
     def missing_key(self) -> StartupError:
         """Return the error for a node whose signing key is missing."""
-        return _unusable(
+        return _unusable_data_error(
             f"{self.path / 'signing.key'} is gone; {_KEY_REMEDY}. If the node has its keys in an"
             " identity file, name that: --auth file://PATH"
         )
@@ -268,7 +268,7 @@ class DataFolder:
                 f"{path} cannot be read; nothing was changed. It holds a join that was granted"
                 " and not carried out: remove it, and join again with --join and --join-token"
             )
-            raise _unusable(text) from error
+            raise _unusable_data_error(text) from error
         return granted
 
     def forget_grant(self) -> None:
@@ -332,7 +332,7 @@ def write_identity(path: Path, identity: Identity) -> Identity:
     return read_identity(path) or identity
 
 
-def _unusable(text: str) -> StartupError:
+def _unusable_data_error(text: str) -> StartupError:
     return StartupError(text, DATA_UNUSABLE)
 
 
