@@ -22,7 +22,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.runtime import bridge
 from aeorsync.runtime.progress import Progress, quiet
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.maintenance.collector import Collected
+from aeorsync.storage.maintenance.collector import CollectionResult
 from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
 from aeorsync.storage.snapshots import snapshots
@@ -94,7 +94,7 @@ async def collect(
     how: GcArgs,
     progress: Progress = quiet,
     check: Callable[[], None] = lambda: None,
-) -> Collected:
+) -> CollectionResult:
     """Collect garbage, and send events about it."""
     dry_run = how.dry_run
     began = node.wall.monotonic()
@@ -108,7 +108,7 @@ async def collect(
     return found
 
 
-def gc_summary(found: Collected, how: GcArgs, seconds: float) -> dict[str, Any]:
+def gc_summary(found: CollectionResult, how: GcArgs, seconds: float) -> dict[str, Any]:
     """Return the collection statistics shared by the event and the response."""
     return {
         "versions_scanned": found.versions,

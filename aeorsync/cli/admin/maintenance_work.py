@@ -27,7 +27,7 @@ from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import printable, redact
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.identities import new_node_id
-from aeorsync.storage.maintenance.collector import Collected, Collector
+from aeorsync.storage.maintenance.collector import CollectionResult, Collector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, Verified
 from aeorsync.storage.maintenance.verify import verify as verify_store
 from aeorsync.storage.repository import Repository
@@ -170,7 +170,7 @@ def shown_progress(*, as_json: bool) -> Iterator[Tell]:
         yield tell
 
 
-def _print_gc_result(found: Collected, *, dry_run: bool) -> None:
+def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
     size, freed = decimal(found.chunk_bytes), decimal(found.freed_bytes)
     would = "would be " if dry_run else ""
     _print(f"{found.live_entries} entries, {found.versions} versions examined")

@@ -86,7 +86,7 @@ _UNREAD = "a pack has chunks that cannot be read now; it stays until they are me
 
 
 @dataclass(frozen=True, slots=True)
-class Collected:
+class CollectionResult:
     """The result of a garbage collection, or the predicted result of a dry run."""
 
     versions: int = 0  # number of versions that were marked
@@ -134,7 +134,7 @@ class Collector:
         check: Callable[[], None] = lambda: None,
         released: ReleasedFiles = NOTHING,
         backup_days: int = BACKUP_DAYS,
-    ) -> Collected:
+    ) -> CollectionResult:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
 
         With ``deleted``, the chunks of deleted files are also swept, so those files can no longer
@@ -233,7 +233,7 @@ class _CollectionRun:
     def _store(self) -> Store:
         return self.repository.store
 
-    def dry_run_report(self) -> Collected:
+    def dry_run_report(self) -> CollectionResult:
         """Report the garbage without changing anything."""
         self._held_back = self._store.objection()
         self._mark()
@@ -245,7 +245,7 @@ class _CollectionRun:
             chunks, size = chunks + len(dead), size + sum(row.stored for row in dead)
         return self._report(self._compact(dry_run=True), chunks, size, nodes)
 
-    def collect(self) -> Collected:
+    def collect(self) -> CollectionResult:
         """Mark, sweep and compact."""
         self._held_back = self._store.objection()
         if self._held_back is not None:
@@ -280,10 +280,10 @@ class _CollectionRun:
 
     def _report(
         self, packs: Compacted, chunks: int = 0, size: int = 0, nodes: int = 0
-    ) -> Collected:
+    ) -> CollectionResult:
         with self.repository.view() as view:
             live_entries = view.count()
-        return Collected(
+        return CollectionResult(
             versions=self._marking.versions,
             live_entries=live_entries,
             chunks=chunks,

@@ -19,7 +19,7 @@ from aeorsync.storage.changes.operations import FileState, delete, put_file, ren
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.maintenance import collector, marking
-from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, Collected, Collector
+from aeorsync.storage.maintenance.collector import DAY_MS, GRACE_MS, CollectionResult, Collector
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_fork
@@ -63,7 +63,7 @@ def node(tmp_path: Path, clock: FakeClock) -> Iterator[Repository]:
 
 def collect(
     node: Repository, clock: FakeClock, after: int = GRACE_MS + 1, **how: bool
-) -> Collected:
+) -> CollectionResult:
     """Collect, by default long after everything that happened so far."""
     clock.now += after
     return Collector(node, clock).run(**how)
