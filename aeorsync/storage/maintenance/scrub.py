@@ -26,7 +26,7 @@ _LOCATIONS_PER_PAGE = 100_000
 
 
 @dataclass(slots=True)
-class Scrubbed:
+class ScrubResult:
     """The result of a scrub: the amounts checked and the damage found."""
 
     chunks: int = 0
@@ -43,12 +43,12 @@ def scrub(
     repository: Repository,
     progress: Progress = quiet,
     check: Callable[[], None] = lambda: None,
-) -> Scrubbed:
+) -> ScrubResult:
     """Read and verify all data. Blocking; takes as long as reading all data once.
 
     ``check`` is called regularly and may raise an exception to stop the scrub.
     """
-    found = Scrubbed()
+    found = ScrubResult()
     total = repository.store.sizes().chunks
     after = BEFORE_ALL
     # A chunk moved to another pack meanwhile was checked by `storage.store.compaction`.
@@ -73,7 +73,7 @@ def scrub(
 
 
 def _scrub_nodes(
-    repository: Repository, found: Scrubbed, progress: Progress, check: Callable[[], None]
+    repository: Repository, found: ScrubResult, progress: Progress, check: Callable[[], None]
 ) -> None:
     after = b""
     while names := repository.store.node_names(after, _STEP):
@@ -91,7 +91,7 @@ def _scrub_nodes(
 
 
 def _find_missing_chunks(
-    repository: Repository, found: Scrubbed, progress: Progress, check: Callable[[], None]
+    repository: Repository, found: ScrubResult, progress: Progress, check: Callable[[], None]
 ) -> None:
     """Find the missing chunks that current files need.
 
