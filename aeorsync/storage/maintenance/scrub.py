@@ -111,7 +111,7 @@ def _find_missing_chunks(
         check()
         needed: dict[bytes, list[str]] = {}
         for key, data in items:
-            for name in _needed(repository, key, data):
+            for name in _find_required_chunks(repository, key, data):
                 needed.setdefault(name, []).append(format_tree_key(key))
         for name in needed.keys() - repository.store.chunk_sizes(needed).keys():
             lost.add(name)
@@ -123,7 +123,7 @@ def _find_missing_chunks(
     found.damaged_chunks = list(lost)
 
 
-def _needed(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
+def _find_required_chunks(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
     """Return the chunks that this node must store for the files at a key."""
     reader, needed = FileReader(PeekingSource(repository.store)), set[bytes]()
     for version in decode_entry(data).versions:
