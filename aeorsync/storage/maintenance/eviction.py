@@ -31,7 +31,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.chunk_access import chunks_of
 from aeorsync.storage.maintenance.marking import Marking
-from aeorsync.storage.maintenance.thinning import BATCH, Replaced, replaced_by_path
+from aeorsync.storage.maintenance.thinning import BATCH, ReplacedVersion, replaced_by_path
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import kept_roots
 from aeorsync.storage.store.base import MAINTENANCE_NOTES
@@ -150,7 +150,7 @@ def _classify(view: View, check: Callable[[], None]) -> tuple[list[bytes], list[
     return protected, sorted(times, key=times.__getitem__, reverse=True)
 
 
-def _last_good(versions: Sequence[Replaced]) -> Replaced | None:
+def _last_good(versions: Sequence[ReplacedVersion]) -> ReplacedVersion | None:
     """Return the version that a file had before its latest series of changes."""
     good, previous_ms = None, 0
     for one in sorted(versions, key=lambda one: one.past.until):

@@ -26,7 +26,7 @@ BATCH: Final = 1000
 """Number of versions removed per commit."""
 
 
-class Replaced(NamedTuple):
+class ReplacedVersion(NamedTuple):
     """A replaced version, with the key and encoded entry of the tombstone that stores it."""
 
     key: bytes
@@ -35,7 +35,7 @@ class Replaced(NamedTuple):
     is_replaced_by_restore: bool
 
 
-def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[Replaced]]]:
+def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[ReplacedVersion]]]:
     """Yield each path key that has replaced versions, with those versions, oldest first."""
     rows = view.tombstones(REPLACED_PATH, system=True)
     for folder, of_path in groupby(rows, key=lambda row: row[0].rpartition(b"\0")[0]):
@@ -50,7 +50,7 @@ def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[Replaced]]]:
             restored = [past.version.base == RESTORED for _, _, past in found[1:]]
             restored.append(bool(entry and any(one.base == RESTORED for one in entry.versions)))
             pairs = zip(found, restored, strict=True)
-            yield path_key, [Replaced(*row, is_restored) for row, is_restored in pairs]
+            yield path_key, [ReplacedVersion(*row, is_restored) for row, is_restored in pairs]
 
 
 def thin(repository: Repository) -> int:
