@@ -58,13 +58,13 @@ def thin(repository: Repository) -> int:
     removed = 0
     repository.policies.renew()
     with repository.view() as view:
-        found = _surplus(repository, view)
+        found = _find_surplus_tombstones(repository, view)
         while batch := list(islice(found, BATCH)):
             removed += repository.forget(batch).result()
     return removed
 
 
-def _surplus(repository: Repository, view: View) -> Iterator[tuple[bytes, Entry]]:
+def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tuple[bytes, Entry]]:
     """Yield the tombstones that store the surplus replaced versions."""
     now_ms = repository.proven.now_ms()
     for path_key, versions in replaced_by_path(view):
