@@ -28,7 +28,7 @@ from aeorsync.runtime.redact import printable, redact
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.identities import new_node_id
 from aeorsync.storage.maintenance.collector import CollectionResult, Collector
-from aeorsync.storage.maintenance.verify import CURRENT, Finding, Verified
+from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
 from aeorsync.storage.maintenance.verify import verify as verify_store
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export as export_tree
@@ -183,7 +183,7 @@ def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
         _print(f"some data was not collected: {found.held_back}", "yellow")
 
 
-def _print_verify_result(found: Verified, *, repair: bool) -> None:
+def _print_verify_result(found: VerificationResult, *, repair: bool) -> None:
     size = decimal(found.chunk_bytes)
     _print(f"{found.chunks} chunks ({size}), {found.nodes} tree nodes, {found.files} files read")
     if repair:

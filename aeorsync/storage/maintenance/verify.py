@@ -72,7 +72,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 @dataclass(slots=True)
-class Verified:
+class VerificationResult:
     """The result of a verification: the amounts checked and the problems found."""
 
     chunks: int = 0
@@ -99,7 +99,7 @@ class Verified:
 
 def verify(
     repository: Repository, progress: Progress = quiet, *, repair: bool = False
-) -> Verified:
+) -> VerificationResult:
     """Verify the whole store. Blocking; takes as long as reading all data twice.
 
     Nothing else may write to the repository meanwhile. Raises `CorruptError` if the database
@@ -140,7 +140,7 @@ class _VerificationRun:
         self._were_whole = {*COMPLETE.all(repository), *LOST.all(repository)}
         self._absent: set[bytes] | None = None
         """Missing parts of the tree being checked, or None if that tree must be complete."""
-        self.found = Verified()
+        self.found = VerificationResult()
 
     # Chunks
 
@@ -356,7 +356,7 @@ class _VerificationRun:
 
     # Repair and final report
 
-    def finish(self, *, repair: bool) -> Verified:
+    def finish(self, *, repair: bool) -> VerificationResult:
         """Repair if requested, then report all remaining problems."""
         if repair:
             self._repair()

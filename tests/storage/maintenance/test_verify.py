@@ -15,7 +15,7 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.tree.nodes import decode_node
 from aeorsync.storage.maintenance.collector import GRACE_MS, Collector
 from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.maintenance.verify import Verified, verify
+from aeorsync.storage.maintenance.verify import VerificationResult, verify
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict, put_with_manifest, winner
 from tests.storage.stores import flip
@@ -52,12 +52,12 @@ def folder(filled: Path, tmp_path: Path) -> Path:
     return shutil.copytree(filled, tmp_path / "data")
 
 
-def looked(folder: Path, *, repair: bool = False) -> Verified:
+def looked(folder: Path, *, repair: bool = False) -> VerificationResult:
     with closing(open_repository(folder)) as node:
         return verify(node, repair=repair)
 
 
-def paths(found: Verified, kind: str = "file") -> list[str | None]:
+def paths(found: VerificationResult, kind: str = "file") -> list[str | None]:
     return sorted(finding.path for finding in found.findings if finding.kind == kind)
 
 
