@@ -44,7 +44,7 @@ from aeorsync.storage.records.dav_reads import (
     Read,
     ReadTable,
     Reread,
-    Seen,
+    SeenVersion,
     digest,
 )
 
@@ -206,7 +206,7 @@ class Client:
         """Record that a file was just moved; an unread version stays unread at its new path."""
         self.record_removal(draft, source, to)
         if source.known:
-            self._table.put(self._new(self._path_digest(to), Seen(source.known, ())))
+            self._table.put(self._new(self._path_digest(to), SeenVersion(source.known, ())))
 
     def record_warning(self, unread: Mapping[TreePath, bytes]) -> None:
         """Record that the client was warned about unread versions; see `UnreadEditError`."""
@@ -270,7 +270,7 @@ class Client:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
-    def _new(self, file: bytes, seen: Seen, **fields: object) -> Read:
+    def _new(self, file: bytes, seen: SeenVersion, **fields: object) -> Read:
         """Return a record that is later than all others of its path, whatever the clocks say."""
         at_ms = max([self._now_ms, *(one.at_ms + 1 for one in self._all_reads(file))])
         return replace(Read(file, self._program, at_ms, seen), **fields)
@@ -302,7 +302,7 @@ class Client:
         unread = self._unread(path, entry, self._covered(read, entry))
         return read.deletable == self._contents_digest(unread)
 
-    def _known(self, read: Read) -> Seen:
+    def _known(self, read: Read) -> SeenVersion:
         """Return the version that the program behind a record has."""
         if read.reread is not None and self._is_within(read.reread.at_ms, REREAD_MS):
             return read.reread.before
@@ -317,9 +317,9 @@ class Client:
                 context = merge_vectors(context, one.context)
         return context
 
-    def _seen(self, version: Version) -> Seen:
+    def _seen(self, version: Version) -> SeenVersion:
         context = version.context
-        return Seen(self._content(version), context if len(context) <= MAX_CONTEXT else ())
+        return SeenVersion(self._content(version), context if len(context) <= MAX_CONTEXT else ())
 
     def _path_digest(self, path: TreePath) -> bytes:
         return digest(self._secret, to_key(path))

@@ -47,7 +47,7 @@ class Entries(Protocol):
         """Return the entry at a key, live or deleted."""
 
 
-class Seen(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class SeenVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A file version that a client has seen."""
 
     content: bytes  # digest of its content hash
@@ -58,7 +58,7 @@ class Reread(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A read that a file system driver may have made only in order to write the file."""
 
     at_ms: int
-    before: Seen  # the version that the client had seen before
+    before: SeenVersion  # the version that the client had seen before
 
 
 class Displaced(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -75,7 +75,7 @@ class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
     file: bytes  # digest of the path
     program: bytes  # digest of the User-Agent
     at_ms: int  # orders the records of a path; never decreases
-    seen: Seen
+    seen: SeenVersion
     reread: Reread | None = None
     removed_ms: int = 0  # when the client deleted the file or moved it away; 0 if it did not
     displaced: Displaced | None = None

@@ -20,7 +20,7 @@ from aeorsync.storage.records.dav_reads import (
     Read,
     ReadTable,
     Reread,
-    Seen,
+    SeenVersion,
 )
 from aeorsync.storage.repository import Repository
 from tests.support.repositories import open_repository
@@ -37,7 +37,7 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
 
 def read(number: int, at_ms: int = 1) -> Read:
     """A record in the first slot."""
-    return Read((number * SLOTS).to_bytes(8), b"prog", at_ms, Seen(b"contents", ((1, at_ms),)))
+    return Read((number * SLOTS).to_bytes(8), b"prog", at_ms, SeenVersion(b"contents", ((1, at_ms),)))
 
 
 def store(repository: Repository, *reads: Read) -> None:
@@ -67,7 +67,7 @@ def test_an_earlier_record_never_replaces_a_later_one(repository: Repository) ->
 
 def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repository) -> None:
     dots = tuple((2**63 + number, 2**63) for number in range(MAX_OPEN_VERSIONS))
-    seen = Seen(b"contents", dots[:MAX_CONTEXT])
+    seen = SeenVersion(b"contents", dots[:MAX_CONTEXT])
     extras = Reread(2**62, seen), 2**62, Displaced(2**62, dots, b"moved to"), b"contents"
     largest = Read(bytes(8), b"prog", 2**62, seen, *extras)
     store(repository, replace(largest, file=read(1).file), largest)
