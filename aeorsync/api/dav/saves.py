@@ -39,7 +39,7 @@ from aeorsync.storage.commit.given_up import discarded_version_key, tombstone_of
 from aeorsync.storage.commit.path_state import live_versions, state_of
 from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
-    Displaced,
+    DisplacedVersions,
     Entries,
     Read,
     ReadTable,
@@ -172,7 +172,7 @@ class Client:
         if unread:
             draft.write_tombstones(tombstone_of(to_key(source.path), one) for one in unread)
             moved_to = b"" if to is None else self._path_digest(to)
-            displaced = Displaced(self._now_ms, tuple(one.dot for one in unread), moved_to)
+            displaced = DisplacedVersions(self._now_ms, tuple(one.dot for one in unread), moved_to)
         seen = self._known(source.read)
         self._table.put(
             self._new(source.read.file, seen, removed_ms=self._now_ms, displaced=displaced)
@@ -234,7 +234,7 @@ class Client:
         return draft.write(path, state, version.context)
 
     def _restore_displaced(
-        self, draft: Draft, path: TreePath, winner: Version, displaced: Displaced
+        self, draft: Draft, path: TreePath, winner: Version, displaced: DisplacedVersions
     ) -> None:
         """Put displaced versions in conflict with the one that took their path."""
         versions = list(_kept_versions(draft, path, displaced))
@@ -266,7 +266,7 @@ class Client:
             return None  # what is there now has nothing to do with the removed file
         return next((one for one in reads if one.program == self._program), reads[0])
 
-    def _displaced(self, path: TreePath) -> Displaced | None:
+    def _displaced(self, path: TreePath) -> DisplacedVersions | None:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_within(found.at_ms) else None
 
@@ -335,7 +335,7 @@ class Client:
         return abs(self._now_ms - at_ms) <= span_ms
 
 
-def _kept_versions(draft: Draft, path: TreePath, displaced: Displaced) -> Iterator[Version]:
+def _kept_versions(draft: Draft, path: TreePath, displaced: DisplacedVersions) -> Iterator[Version]:
     """Yield the tombstones that `Client.record_removal` wrote, unless they were purged since."""
     for incarnation, n in displaced.dots:
         storage_key = discarded_version_key(to_key(path), f"{incarnation:x}-{n:x}")

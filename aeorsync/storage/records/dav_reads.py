@@ -61,7 +61,7 @@ class Reread(msgspec.Struct, frozen=True, array_like=True, gc=False):
     before: SeenVersion  # the version that the client had seen before
 
 
-class Displaced(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class DisplacedVersions(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Versions that a client deleted or moved away without having read them."""
 
     at_ms: int
@@ -78,7 +78,7 @@ class Read(msgspec.Struct, frozen=True, array_like=True, gc=False):
     seen: SeenVersion
     reread: Reread | None = None
     removed_ms: int = 0  # when the client deleted the file or moved it away; 0 if it did not
-    displaced: Displaced | None = None
+    displaced: DisplacedVersions | None = None
     deletable: bytes = b""  # digest of unread contents that the client may delete nevertheless
 
 

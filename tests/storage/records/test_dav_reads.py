@@ -15,7 +15,7 @@ from aeorsync.storage.records.dav_reads import (
     MAX_CONTEXT,
     SLOT_RECORDS,
     SLOTS,
-    Displaced,
+    DisplacedVersions,
     PendingReads,
     Read,
     ReadTable,
@@ -68,7 +68,7 @@ def test_an_earlier_record_never_replaces_a_later_one(repository: Repository) ->
 def test_the_largest_record_fits_into_a_slot_that_peers_accept(repository: Repository) -> None:
     dots = tuple((2**63 + number, 2**63) for number in range(MAX_OPEN_VERSIONS))
     seen = SeenVersion(b"contents", dots[:MAX_CONTEXT])
-    extras = Reread(2**62, seen), 2**62, Displaced(2**62, dots, b"moved to"), b"contents"
+    extras = Reread(2**62, seen), 2**62, DisplacedVersions(2**62, dots, b"moved to"), b"contents"
     largest = Read(bytes(8), b"prog", 2**62, seen, *extras)
     store(repository, replace(largest, file=read(1).file), largest)
     assert stored(repository, read(1), largest) == [largest]
