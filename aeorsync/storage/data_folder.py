@@ -152,7 +152,9 @@ class DataFolder:
             raise _unusable_data_error(f"{path} cannot be written to by this user")
         names = {entry.name for entry in path.iterdir()}
         if names and not names & _KNOWN_FILES:
-            raise _unusable_data_error(f"{path} holds other files; choose a new or an empty folder with -D")
+            raise _unusable_data_error(
+                f"{path} holds other files; choose a new or an empty folder with -D"
+            )
         self._check_whole()
 
     def _is_there(self) -> bool:

@@ -80,7 +80,9 @@ class PlainRepository:
     def upload(self, *, is_ours: bool = False) -> Upload:
         """Start storing a file; the caller commits the content that ``finish`` returns."""
         return Upload(
-            self._store, self._writer.sweep_guard.register_upload(), self._space_checker(is_ours=is_ours)
+            self._store,
+            self._writer.sweep_guard.register_upload(),
+            self._space_checker(is_ours=is_ours),
         )
 
     def store_small(self, data: bytes, *, is_ours: bool = True) -> Content:

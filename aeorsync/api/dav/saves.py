@@ -335,7 +335,9 @@ class Client:
         return abs(self._now_ms - at_ms) <= span_ms
 
 
-def _kept_versions(draft: Draft, path: TreePath, displaced: DisplacedVersions) -> Iterator[Version]:
+def _kept_versions(
+    draft: Draft, path: TreePath, displaced: DisplacedVersions
+) -> Iterator[Version]:
     """Yield the tombstones that `Client.record_removal` wrote, unless they were purged since."""
     for incarnation, n in displaced.dots:
         storage_key = discarded_version_key(to_key(path), f"{incarnation:x}-{n:x}")

@@ -126,7 +126,9 @@ class ArrivalRecorder:
         # A version dated in the future is rewritten once the clock is correct.
         return arrival._replace(when_ms=min(arrival.when_ms, self._draft.stamp_ms))
 
-    def _find_undated_versions(self, key: bytes, before: Entry, after: Entry) -> Iterator[NewVersion]:
+    def _find_undated_versions(
+        self, key: bytes, before: Entry, after: Entry
+    ) -> Iterator[NewVersion]:
         """Yield the replaced versions whose stamps will not show their arrival time.
 
         A state may have arrived earlier, in a concurrent version. A stamp is also clamped to the

@@ -311,7 +311,9 @@ class _VerificationRun:
             return
         if may_lack and self._is_elsewhere(content):
             self.found.elsewhere += 1
-        elif self._absent is None or not self._damaged.isdisjoint(self._find_required_chunks(content)):
+        elif self._absent is None or not self._damaged.isdisjoint(
+            self._find_required_chunks(content)
+        ):
             self._failed.append(_UnreadableFile(path, content, where))
         else:
             self._absent.add(content.hash)
@@ -380,7 +382,9 @@ class _VerificationRun:
 
     def _chunks_of_failed_files(self) -> set[bytes]:
         """Return the ids of all chunks of the unreadable files, as far as they are known."""
-        return {name for failed in self._failed for name in self._find_required_chunks(failed.content)}
+        return {
+            name for failed in self._failed for name in self._find_required_chunks(failed.content)
+        }
 
     def _repair(self) -> None:
         self._store.quarantine(self._damaged)

@@ -99,12 +99,12 @@ class Members:
         if self.left().isdisjoint(node_ids):
             self._set_left_marks(_LEFT.read(self._repository) or (), left=True)
         else:
-            self._set_left_marks(_marked(self._children()), left=False)
+            self._set_left_marks(_find_departed_members(self._children()), left=False)
             _LEFT.remove(self._repository)
 
     def restore_if_met(self, linked: Collection[int]) -> None:
         """Restore members marked as left if this node is one of them or connected to one."""
-        marked = _marked(self._children())
+        marked = _find_departed_members(self._children())
         if not marked.isdisjoint((*linked, self._repository.head.node)):
             self._set_left_marks(marked, left=False)
 
@@ -148,7 +148,7 @@ class Members:
         return self._left(self._children())
 
     def _left(self, children: list[Child]) -> frozenset[int]:
-        marked = _marked(children)
+        marked = _find_departed_members(children)
         noted = frozenset(_LEFT.read(self._repository) or ())
         return noted if self._repository.head.node in marked else noted | marked
 
@@ -223,7 +223,7 @@ class Members:
         return ack if is_good else None
 
 
-def _marked(children: list[Child]) -> frozenset[int]:
+def _find_departed_members(children: list[Child]) -> frozenset[int]:
     """Return the members whose records are marked as left."""
     entries = {
         int(name(child.path).removesuffix(".json")): child.entry

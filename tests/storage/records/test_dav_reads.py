@@ -37,7 +37,9 @@ def repository(tmp_path: Path) -> Iterator[Repository]:
 
 def read(number: int, at_ms: int = 1) -> Read:
     """A record in the first slot."""
-    return Read((number * SLOTS).to_bytes(8), b"prog", at_ms, SeenVersion(b"contents", ((1, at_ms),)))
+    return Read(
+        (number * SLOTS).to_bytes(8), b"prog", at_ms, SeenVersion(b"contents", ((1, at_ms),))
+    )
 
 
 def store(repository: Repository, *reads: Read) -> None:

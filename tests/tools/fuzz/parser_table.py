@@ -1267,7 +1267,11 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "reads of WebDAV clients",
         lambda data: dav_reads.parse_slot(b64encode(data).decode()),
-        [msgspec.msgpack.encode([dav_reads.Read(b"f", b"p", 1, dav_reads.SeenVersion(b"c", ((1, 2),)))])],
+        [
+            msgspec.msgpack.encode(
+                [dav_reads.Read(b"f", b"p", 1, dav_reads.SeenVersion(b"c", ((1, 2),)))]
+            )
+        ],
         ("storage.records.dav_reads:parse_slot",),
         msgspec.msgpack.encode,
     ),
