@@ -68,7 +68,7 @@ class Authors:
         self._accounts = accounts
         self._age = 1
         self._known: tuple[int, Mapping[int, Author]] = (0, {})
-        repository.follow(self._notice, KEYS, USERS)
+        repository.follow(self._invalidate_cache, KEYS, USERS)
 
     def of(self, version: Version) -> Author | None:
         """Return who wrote a version, or None if no key did or an older node accepted it.
@@ -98,7 +98,7 @@ class Authors:
             self._known = (age, known)
         return known
 
-    def _notice(self, _: list[Change]) -> None:
+    def _invalidate_cache(self, _: list[Change]) -> None:
         self._age += 1
 
 
