@@ -82,7 +82,7 @@ class Invitation:
             return "used"
         return "open" if self.is_open(now) or self._using is not None else "ended"
 
-    async def greet(self, message: bytes, now: float) -> tuple[str, bytes]:
+    async def begin_exchange(self, message: bytes, now: float) -> tuple[str, bytes]:
         """Begin an exchange; returns its name and the message for the other side."""
         if not self.is_open(now):
             raise _ended()
