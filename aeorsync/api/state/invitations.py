@@ -138,14 +138,14 @@ class Invitation:
         if self.is_open(now):
             # A disconnect does not cancel this, because the client will retry for the response.
             task = asyncio.create_task(admit())
-            task.add_done_callback(self._used)
+            task.add_done_callback(self._on_redeem_done)
             self._using = by, task
             self._repeat_until = now + REPEAT_S
         if self._using is None or self._using[0] != by or now >= self._repeat_until:
             raise _ended()
         return await asyncio.shield(self._using[1])
 
-    def _used(self, task: asyncio.Task[Admission]) -> None:
+    def _on_redeem_done(self, task: asyncio.Task[Admission]) -> None:
         if task.cancelled() or task.exception() is not None:
             self._using = None
         else:
