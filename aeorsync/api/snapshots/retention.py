@@ -41,14 +41,14 @@ async def change(call: Call) -> Json[Lifecycle]:
     request = await call.body(LifecycleChange)
 
     def changed(old: Lifecycle) -> Lifecycle:
-        kept = _changed(old.snapshot_retention, request.snapshot_retention)
-        return _changed(old, request, snapshot_retention=kept)
+        kept = _apply_set_fields(old.snapshot_retention, request.snapshot_retention)
+        return _apply_set_fields(old, request, snapshot_retention=kept)
 
     return await call.commit(
         lambda by: write_lifecycle(call.node.repository, changed, by), json_response
     )
 
 
-def _changed(old: T, request: msgspec.Struct, **fields: object) -> T:
+def _apply_set_fields(old: T, request: msgspec.Struct, **fields: object) -> T:
     values = {name: getattr(request, name) for name in request.__struct_fields__} | fields
     return msgspec.structs.replace(old, **{k: v for k, v in values.items() if v is not UNSET})
