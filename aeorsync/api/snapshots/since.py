@@ -88,7 +88,7 @@ def _changes(rows: _Rows) -> Iterator[ChangeSince]:
     for key, old, new in rows:
         if is_system_key(key):
             continue
-        was, now = _shown(old), _shown(new)
+        was, now = _winning_version(old), _winning_version(new)
         if was is not None and now is not None and is_same_state(was, now):
             continue
         seen = now or was
@@ -103,5 +103,5 @@ def _changes(rows: _Rows) -> Iterator[ChangeSince]:
             )
 
 
-def _shown(data: bytes | None) -> Version | None:
+def _winning_version(data: bytes | None) -> Version | None:
     return None if data is None else visible_versions(decode_entry(data)).winner
