@@ -85,7 +85,7 @@ class Invitation:
     async def begin_exchange(self, message: bytes, now: float) -> tuple[str, bytes]:
         """Begin an exchange; returns its name and the message for the other side."""
         if not self.is_open(now):
-            raise _ended()
+            raise _code_ended_error()
 
         def answered() -> tuple[SharedSecret, bytes]:
             ours = Exchange(self.code, is_host=True, random=randomness.token_bytes)
@@ -142,7 +142,7 @@ class Invitation:
             self._using = by, task
             self._repeat_until = now + REPEAT_S
         if self._using is None or self._using[0] != by or now >= self._repeat_until:
-            raise _ended()
+            raise _code_ended_error()
         return await asyncio.shield(self._using[1])
 
     def _on_redeem_done(self, task: asyncio.Task[Admission]) -> None:
@@ -181,7 +181,7 @@ class Invitations:
         return found
 
 
-def _ended() -> UnauthorizedError:
+def _code_ended_error() -> UnauthorizedError:
     return _refusal(0)
 
 
