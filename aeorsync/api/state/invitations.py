@@ -106,7 +106,7 @@ class Invitation:
             UnauthorizedError: The other side had another code, which was counted once.
         """
         if exchange in self._wrong:
-            raise _refusal(self._wrong[exchange])
+            raise _code_rejected_error(self._wrong[exchange])
         secret = self._secrets.get(exchange)
         if secret is None:
             raise StaleError("this exchange is over; begin another one")
@@ -114,13 +114,13 @@ class Invitation:
         if plain is None:
             del self._secrets[exchange]
             self._wrong[exchange] = self.count_wrong(now)
-            raise _refusal(self._wrong[exchange])
+            raise _code_rejected_error(self._wrong[exchange])
         return secret, plain
 
     def check(self, code: Code, now: float) -> None:
         """Refuse, and count, a code with other words."""
         if not compare_digest(code.words.encode(), self.code.words.encode()):
-            raise _refusal(self.count_wrong(now))
+            raise _code_rejected_error(self.count_wrong(now))
 
     def count_wrong(self, now: float) -> int:
         """Count a wrong attempt and return the remaining attempts, or 0 if the code has ended."""
@@ -182,10 +182,10 @@ class Invitations:
 
 
 def _code_ended_error() -> UnauthorizedError:
-    return _refusal(0)
+    return _code_rejected_error(0)
 
 
-def _refusal(tries: int) -> UnauthorizedError:
+def _code_rejected_error(tries: int) -> UnauthorizedError:
     """Return the error for a wrong code or a code that has ended."""
     ended = "this code has ended: it was used, is too old, or was given wrongly too often"
     error = UnauthorizedError("the code is wrong" if tries else ended)
