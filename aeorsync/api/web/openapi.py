@@ -161,7 +161,7 @@ def _operation_id(row: Endpoint) -> str:
     return "_".join((row.method.lower(), *words))
 
 
-def _success(row: Endpoint, kinds: dict[Any, Json]) -> Json:
+def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     found: Json = {"description": row.summary}
     if row.tells:
         found["headers"] = {
@@ -181,7 +181,7 @@ def _success(row: Endpoint, kinds: dict[Any, Json]) -> Json:
 
 
 def _responses(row: Endpoint, kinds: dict[Any, Json]) -> Json:
-    responses: Json = dict.fromkeys(map(str, (row.status, *row.also)), _success(row, kinds))
+    responses: Json = dict.fromkeys(map(str, (row.status, *row.also)), _success_response(row, kinds))
     if _NOT_MODIFIED in row.also:
         responses[str(_NOT_MODIFIED)] = {
             "description": "Not modified: the client's cached copy is still current.",
