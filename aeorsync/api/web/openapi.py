@@ -187,7 +187,7 @@ def _responses(row: Endpoint, kinds: dict[Any, Json]) -> Json:
             "description": "Not modified: the client's cached copy is still current.",
             "headers": {"ETag": {"schema": {"type": "string"}}},
         }
-    for status, about in _problems(row).items():
+    for status, about in _error_descriptions(row).items():
         responses[status] = {"description": about}
         if row.method != "HEAD":
             responses[status]["content"] = {_JSON: {"schema": kinds[Problem]}}
@@ -196,7 +196,7 @@ def _responses(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     return responses
 
 
-def _problems(row: Endpoint) -> dict[str, str]:
+def _error_descriptions(row: Endpoint) -> dict[str, str]:
     """Describe the errors by status, each with the first line of its class's docstring."""
     kinds: list[type[AeorError]] = [*row.errors, UnavailableError, RateLimitedError]
     if row.method not in {"GET", "HEAD"}:
