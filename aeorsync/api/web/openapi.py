@@ -121,7 +121,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
         "responses": _responses(row, kinds),
         "security": [] if row.access in {Access.OPEN, Access.GUEST} else _SECURITY,
     }
-    parameters = [_segment(name) for name in _SEGMENT.findall(row.path)]
+    parameters = [_path_parameter(name) for name in _SEGMENT.findall(row.path)]
     parameters += [_parameter(one) for one in row.parameters if one.name not in _MEDIA]
     if parameters:
         operation["parameters"] = parameters
@@ -215,7 +215,7 @@ def _error_descriptions(row: Endpoint) -> dict[str, str]:
     return {**found, "default": "Any other error."}
 
 
-def _segment(name: str) -> Json:
+def _path_parameter(name: str) -> Json:
     schema = _SEGMENTS.get(name, {"type": "string", "minLength": 1})
     return {"name": name, "in": "path", "required": True, "schema": schema}
 
