@@ -238,11 +238,11 @@ def describe(
     sent = {one.cls for kind in requests for one in _structs(inspect.type_info(kind))}
     for kind in kinds:
         for one in _structs(inspect.type_info(kind)):
-            _complete(components[one.cls.__name__], one, is_request=one.cls in sent)
+            _complete_schema(components[one.cls.__name__], one, is_request=one.cls in sent)
     return dict(zip(kinds, found, strict=True)), components
 
 
-def _complete(schema: Json, kind: inspect.StructType, *, is_request: bool) -> None:
+def _complete_schema(schema: Json, kind: inspect.StructType, *, is_request: bool) -> None:
     schema["description"] = _plain(_docstring(kind.cls)[0])
     texts = {
         name: text
