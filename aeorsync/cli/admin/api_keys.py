@@ -166,7 +166,7 @@ def rename(
 
 
 def _draw_made(reply: Reply) -> list[RenderableType]:
-    until = _when(reply["expires_at"])
+    until = _format_date(reply["expires_at"])
     parts: list[RenderableType] = [
         Text(str(reply["key"]), "bold"),
         Text(f"shown only once: keep it safe. It is valid until {until}"),
@@ -240,7 +240,7 @@ def _table(keys: list[dict[str, Any]], now: int) -> Table:
         if one["is_current"]:
             name.append(" (this one)", "green")
         state = _state(one, now)
-        until = _when(one["expires_at"]) if state == "works" else state
+        until = _format_date(one["expires_at"]) if state == "works" else state
         made.add_row(
             name.append(f"\n{one['key_id']}", "not bold"),
             Text(str(one["username"] or "(deleted)")),
@@ -266,5 +266,5 @@ def _draw_revoked(reply: Reply) -> list[RenderableType]:
     return [Text(f"key {reply['key_id']} is revoked{more}")]
 
 
-def _when(ms: Any) -> str:  # noqa: ANN401 - what a node told
+def _format_date(ms: Any) -> str:  # noqa: ANN401 - what a node told
     return datetime.fromtimestamp(int(ms) / 1000, UTC).strftime("%Y-%m-%d")
