@@ -39,7 +39,7 @@ def certificates() -> None:
 @certificates.command("list")
 def list_certificates(*, caller: Caller) -> None:
     """Show the certificate authority's fingerprint and the certificates it has signed."""
-    caller.show(caller.request("GET", "/sync/certificates"), _drawn)
+    caller.show(caller.request("GET", "/sync/certificates"), _render_certificates)
 
 
 @certificates.command("authority")
@@ -74,7 +74,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> N
     warn_of_disconnected_peers(caller.node, besides=node_id)
 
 
-def _drawn(reply: Reply) -> list[RenderableType]:
+def _render_certificates(reply: Reply) -> list[RenderableType]:
     rows = [
         (
             Text(item["name"] or str(item["node_id"]), "bold"),
