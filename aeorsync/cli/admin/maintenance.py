@@ -79,7 +79,7 @@ def gc(
     Data written in the last 36 hours is kept even if unreferenced, unless the disk is full. After
     --deleted, deleted files and old versions remain only on other nodes and in snapshots.
     """
-    _work().gc(data, dry_run=dry_run, deleted=deleted, as_json=as_json)
+    _import_work_module().gc(data, dry_run=dry_run, deleted=deleted, as_json=as_json)
 
 
 @commands.command("verify", epilog=VERIFY_EPILOG)
@@ -95,7 +95,7 @@ def verify(
 
     Exit code 20 means that damage was found.
     """
-    _work().verify(data, repair=repair, as_json=as_json)
+    _import_work_module().verify(data, repair=repair, as_json=as_json)
 
 
 @commands.command("export", epilog=EXPORT_EPILOG)
@@ -121,7 +121,7 @@ def export(
 
     Protect the export like the data folder: it contains all files and the hashes of API keys.
     """
-    _work().export(file, data, snapshot=snapshot, base=base, as_json=as_json)
+    _import_work_module().export(file, data, snapshot=snapshot, base=base, as_json=as_json)
 
 
 @commands.command("import", epilog=IMPORT_EPILOG)
@@ -143,10 +143,10 @@ def import_(
     Files changed on both sides become conflicts, so nothing is lost. Exit code 21 means that the
     export is truncated, altered or incomplete, and that nothing was changed.
     """
-    _work().import_(file, data, system=system, as_json=as_json)
+    _import_work_module().import_(file, data, system=system, as_json=as_json)
 
 
-def _work() -> ModuleType:
+def _import_work_module() -> ModuleType:
     # Imported here: help and refusals need not wait for the store.
     from aeorsync.cli.admin import maintenance_work  # noqa: PLC0415
 
