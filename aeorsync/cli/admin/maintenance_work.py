@@ -41,7 +41,7 @@ _ID: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
     """Remove unreferenced chunks and tree nodes to free disk space."""
-    with _opened(data) as repository, shown_progress(as_json=as_json) as tell:
+    with _open_repository(data) as repository, shown_progress(as_json=as_json) as tell:
         collector = Collector(repository, SystemClock())
         found = collector.run(dry_run=dry_run, deleted=deleted, progress=tell)
     if as_json:
@@ -52,7 +52,7 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
 
 def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     """Check every chunk, every tree node and every file; list damage path by path."""
-    with _opened(data) as repository, shown_progress(as_json=as_json) as tell:
+    with _open_repository(data) as repository, shown_progress(as_json=as_json) as tell:
         found = verify_store(repository, tell, repair=repair)
     if as_json:
         say_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
@@ -66,7 +66,7 @@ def export(
     file: Path, data: str | None, *, snapshot: str | None, base: str | None, as_json: bool
 ) -> None:
     """Write everything, or a snapshot, with the history of conflicts into one new file."""
-    with _opened(data) as repository, shown_progress(as_json=as_json) as tell:
+    with _open_repository(data) as repository, shown_progress(as_json=as_json) as tell:
         done = export_tree(
             repository,
             file,
@@ -93,7 +93,7 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         file.open("rb").close()
     except OSError as error:
         raise StartupError(f"{file} cannot be read: {error.strerror}", Exit.USAGE) from error
-    with _opened(data, importing=True) as repository, shown_progress(as_json=as_json) as tell:
+    with _open_repository(data, importing=True) as repository, shown_progress(as_json=as_json) as tell:
         done = import_archive(repository, file, system=system, progress=tell)
     if as_json:
         facts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}
@@ -109,7 +109,7 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
 
 
 @contextmanager
-def _opened(data: str | None, *, importing: bool = False) -> Iterator[Repository]:
+def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[Repository]:
     """Open the repository in a data folder, which an import may create."""
     log.set_up("pretty")  # else warnings of the store would go to standard output
     settings = load({"data": data})
