@@ -30,7 +30,7 @@ from aeorsync.storage.transfer.moving import Move, require_source
 def to_shared(settings: Settings, *, as_json: bool) -> None:
     """Move the data of a node from its folder into the database and the bucket."""
     log.set_up("pretty")  # else warnings of the stores would go to standard output
-    place, file = _shared(settings)
+    place, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
     folder.check_initialized()
     if folder.granted() is not None:
@@ -65,7 +65,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
 def to_folder(settings: Settings, *, as_json: bool) -> None:
     """Move the data of a node from the database and the bucket into a new folder."""
     log.set_up("pretty")
-    place, file = _shared(settings)
+    place, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
     folder.check()
     identity = read_identity(file)
@@ -96,7 +96,7 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
     say(Text("The tables and the bucket are no longer used. You can remove them."))
 
 
-def _shared(settings: Settings) -> tuple[SharedPlace, Path]:
+def _require_shared_storage(settings: Settings) -> tuple[SharedPlace, Path]:
     if settings.shared is None or settings.identity_file is None:
         raise StartupError("--postgres, --s3 and --auth file://PATH are needed", Exit.CONFIG)
     return settings.shared, settings.identity_file
