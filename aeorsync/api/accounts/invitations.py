@@ -184,7 +184,9 @@ async def greet(call: Call) -> Json[HelloReply]:
     found, now = _find_invitation(call), call.node.wall.monotonic()
     host, _ = call.request.scope.get("client") or ("unknown", 0)
     call.node.limits.hellos.take(host, now)
-    return json_response(HelloReply(*await found.begin_exchange(request.message, now)), headers=NO_STORE)
+    return json_response(
+        HelloReply(*await found.begin_exchange(request.message, now)), headers=NO_STORE
+    )
 
 
 @routes.add(

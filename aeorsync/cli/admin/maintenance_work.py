@@ -93,7 +93,10 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         file.open("rb").close()
     except OSError as error:
         raise StartupError(f"{file} cannot be read: {error.strerror}", Exit.USAGE) from error
-    with _open_repository(data, importing=True) as repository, shown_progress(as_json=as_json) as tell:
+    with (
+        _open_repository(data, importing=True) as repository,
+        shown_progress(as_json=as_json) as tell,
+    ):
         done = import_archive(repository, file, system=system, progress=tell)
     if as_json:
         facts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}

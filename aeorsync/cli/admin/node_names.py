@@ -44,15 +44,15 @@ def _spellings(node: Reply, field: str) -> tuple[str, ...]:
 
 def complete_peer(context: typer.Context, incomplete: str) -> list[str]:
     """Return the names of peers that begin with the typed text; none if the node is slow."""
-    return _names(context, incomplete, PEERS)
+    return _complete_node_names(context, incomplete, PEERS)
 
 
 def complete_member(context: typer.Context, incomplete: str) -> list[str]:
     """Return the names of members that begin with the typed text; none if the node is slow."""
-    return _names(context, incomplete, MEMBERS)
+    return _complete_node_names(context, incomplete, MEMBERS)
 
 
-def _names(context: typer.Context, incomplete: str, among: str) -> list[str]:
+def _complete_node_names(context: typer.Context, incomplete: str, among: str) -> list[str]:
     try:
         nodes = send_request(server_of(context), "GET", among, deadline_s=_DEADLINE_S)["items"]
     except (AeorError, OSError):
