@@ -77,9 +77,9 @@ class Session:
             return self._explain(words[1:])
         if line.rstrip().endswith(" ?"):
             return self._explain(words[:-1])
-        return self._carry_out(self._whole(words))
+        return self._carry_out(self._qualify_command(words))
 
-    def _whole(self, words: list[str]) -> list[str]:
+    def _qualify_command(self, words: list[str]) -> list[str]:
         """Return the words of a command as they stand after ``aeorsync``."""
         return words[1:] if words[:1] == ["aeorsync"] else [*self.inside, *words]
 
@@ -92,7 +92,7 @@ class Session:
         return Exit.OK
 
     def _explain(self, words: list[str]) -> int:
-        whole = self._whole(words)
+        whole = self._qualify_command(words)
         code = _run([*whole, "--help"])
         if not whole:
             say(Text(_HINT))
