@@ -77,13 +77,13 @@ class Session:
             return self._explain(words[1:])
         if line.rstrip().endswith(" ?"):
             return self._explain(words[:-1])
-        return self._carry_out(self._qualify_command(words))
+        return self._execute_command(self._qualify_command(words))
 
     def _qualify_command(self, words: list[str]) -> list[str]:
         """Return the words of a command as they stand after ``aeorsync``."""
         return words[1:] if words[:1] == ["aeorsync"] else [*self.inside, *words]
 
-    def _carry_out(self, words: list[str]) -> int:
+    def _execute_command(self, words: list[str]) -> int:
         if words[:1] == ["shell"]:
             return _refuse("this is the shell already; exit leaves it")
         if not is_group(words):
