@@ -74,9 +74,9 @@ class Session:
             self.inside = self.inside[:-1]
             return Exit.OK
         if words[0] in _HELP:
-            return self._explain(words[1:])
+            return self._show_help(words[1:])
         if line.rstrip().endswith(" ?"):
-            return self._explain(words[:-1])
+            return self._show_help(words[:-1])
         return self._execute_command(self._qualify_command(words))
 
     def _qualify_command(self, words: list[str]) -> list[str]:
@@ -91,7 +91,7 @@ class Session:
         self.inside = tuple(words)
         return Exit.OK
 
-    def _explain(self, words: list[str]) -> int:
+    def _show_help(self, words: list[str]) -> int:
         whole = self._qualify_command(words)
         code = _run([*whole, "--help"])
         if not whole:
