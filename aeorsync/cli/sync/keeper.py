@@ -299,7 +299,7 @@ class FolderRunner:
                     private_folders=self._private_folders,
                 )
                 try:
-                    return await self._passes(sync)
+                    return await self._run_passes(sync)
                 except MassDeletionError as error:
                     if not await self._agrees(error):
                         raise
@@ -339,7 +339,7 @@ class FolderRunner:
         for warning in mark_private(local, self._places):
             self._report(events.Noted("", warning))
 
-    async def _passes(self, sync: FolderSync) -> int:
+    async def _run_passes(self, sync: FolderSync) -> int:
         async with sync, self._status.writing(sync.status):
             if watcher := self._watcher:
                 await watcher.opened()
