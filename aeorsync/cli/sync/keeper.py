@@ -301,7 +301,7 @@ class FolderRunner:
                 try:
                     return await self._run_passes(sync)
                 except MassDeletionError as error:
-                    if not await self._agrees(error):
+                    if not await self._confirm_mass_deletion(error):
                         raise
                     options = replace(
                         options, confirmed_paths=options.confirmed_paths | error.paths
@@ -409,7 +409,7 @@ class FolderRunner:
             case _:
                 pass
 
-    async def _agrees(self, error: MassDeletionError) -> bool:
+    async def _confirm_mass_deletion(self, error: MassDeletionError) -> bool:
         """Ask at the terminal whether a mass deletion may happen; False without a terminal."""
         if self._how.as_json or not is_interactive():
             return False
