@@ -131,7 +131,7 @@ class SyncMarker(msgspec.Struct, frozen=True):
     include: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
 
-    def meets(self, other: "SyncMarker") -> bool:
+    def overlaps_with(self, other: "SyncMarker") -> bool:
         """Whether one folder's uploads can reach the other folder."""
         is_inside = self.places[-1] in other.places or other.places[-1] in self.places
         return is_inside and not self.direction == other.direction != "both"
@@ -162,7 +162,7 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
             inner = str(here.relative_to(top))
             is_same = inner == "." and sign.places == ours.places
             is_skipped = inner != "." and note.is_private
-            if not (is_same or is_skipped) and ours.meets(sign) and _includes(top, sign, inner):
+            if not (is_same or is_skipped) and ours.overlaps_with(sign) and _includes(top, sign, inner):
                 raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
 
 
