@@ -183,7 +183,7 @@ class LocalFolder:
                 found.copies = {
                     absolute(at): absolute(one.path) for at, one in ledger.copies().items()
                 }
-                found.problems = self._relevant(ledger, outcome.problems)
+                found.problems = self._relevant_problems(ledger, outcome.problems)
 
         async def dry_run(client: BaseClient) -> None:
             with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
@@ -311,7 +311,7 @@ class LocalFolder:
             private_folders=PrivateFolders(app_directory("XDG_STATE_HOME")),
         )
 
-    def _relevant(self, ledger: Ledger, problems: Iterable[Problem]) -> dict[str, Problem]:
+    def _relevant_problems(self, ledger: Ledger, problems: Iterable[Problem]) -> dict[str, Problem]:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
         own_there = exclusions.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)
