@@ -153,7 +153,7 @@ class StatusWriter:
                 self._changed.set()
             case events.Online() | events.Resumed() if self.note.cause:
                 self.note = self.note.without_failure()
-                self._change(is_starting=True)
+                self._update_status(is_starting=True)
             case _:
                 pass
 
@@ -171,7 +171,7 @@ class StatusWriter:
 
     def _take_waiting(self, event: events.Waiting) -> None:
         self._waiting = event.paths
-        self._change(
+        self._update_status(
             waiting=event.paths + self._pending,
             bytes_left=event.bytes_left,
             late=[Late(one.path, one.why.value, one.done, one.size) for one in event.late],
@@ -211,7 +211,7 @@ class StatusWriter:
         self._problems.update((problem.path, problem) for problem in outcome.problems)
         listed = sorted(self._conflicts.items())[:MAX_LISTED]
         self.note = self.note.without_failure()
-        self._change(
+        self._update_status(
             is_starting=False,
             last_pass=self._clock.now_ms(),
             conflict_count=len(self._conflicts),
@@ -232,7 +232,7 @@ class StatusWriter:
             ],
         }
 
-    def _change(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
+    def _update_status(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the note and derive the state; a new state is written at once."""
         was = self.note.state
         self.set(**fields)
