@@ -251,16 +251,16 @@ class Watcher:
             command=sync_command(self._folder),
         )
         self._responsible_for = self._status.record.folder
-        self._beat()
+        self._write_heartbeat()
 
     async def _beat_forever(self) -> None:
         while True:
             await asyncio.sleep(heartbeat.EVERY_S)
             # This hangs with the folder's disk, and so stops the heartbeat.
             await bridge.run(os.access, self._folder.local, os.R_OK)
-            await bridge.run(self._beat)
+            await bridge.run(self._write_heartbeat)
 
-    def _beat(self) -> None:
+    def _write_heartbeat(self) -> None:
         with self._heartbeat_lock:
             record = self._responsible_for
             if record is not None and self._heartbeat.claim(record):
