@@ -32,7 +32,7 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
             name,
             Text(state, _COLOURS.get(state, "dim")),
             ago(max(peer["last_sync_at"] or 0, *(peer.get(field) or 0 for field in _ALSO_SYNCED))),
-            _clock(peer),
+            _format_clock_offset(peer),
         )
         notes = map(printable, _notes(peer))
         remarks += [Text(note if called in note else f"{called}: {note}") for note in notes]
@@ -82,7 +82,7 @@ def format_duration(seconds: int) -> str:
     return f"{seconds // size} {word}"
 
 
-def _clock(peer: dict[str, Any]) -> str:
+def _format_clock_offset(peer: dict[str, Any]) -> str:
     offset, trip = peer["clock_offset_ms"], peer["round_trip_ms"]
     return "" if offset is None else f"{round(offset):+d} ms\n{trip:.1f} ms away"
 
