@@ -87,7 +87,7 @@ def _format_clock_offset(peer: dict[str, Any]) -> str:
     return "" if offset is None else f"{round(offset):+d} ms\n{trip:.1f} ms away"
 
 
-def _globs(texts: list[str]) -> str:
+def _format_globs(texts: list[str]) -> str:
     """Return the globs of a link; marks those that match no path, which older nodes accepted."""
     return ", ".join(
         f"{text} (which matches nothing)" if Glob.parse(text).is_vain else text for text in texts
@@ -119,15 +119,15 @@ def describe_peer_settings(peer: dict[str, Any]) -> list[str]:
     if peer.get("direction", "both") != "both":
         notes.append(f"only {peer['direction']}")
     if peer["sync_paths"]:
-        notes.append("only " + _globs(peer["sync_paths"]))
+        notes.append("only " + _format_globs(peer["sync_paths"]))
     if peer.get("excludes"):
-        notes.append("without " + _globs(peer["excludes"]))
+        notes.append("without " + _format_globs(peer["excludes"]))
     if peer.get("start_time"):
         notes.append(f"skips files last written before {format_time(peer['start_time'])}")
     if peer.get("given_paths"):
-        notes.append("sends only " + _globs(peer["given_paths"]))
+        notes.append("sends only " + _format_globs(peer["given_paths"]))
     if peer.get("given_excludes"):
-        notes.append("does not send " + _globs(peer["given_excludes"]))
+        notes.append("does not send " + _format_globs(peer["given_excludes"]))
     if peer.get("bandwidth_limit"):
         notes.append(f"at most {peer['bandwidth_limit']} KB/s")
     return notes
