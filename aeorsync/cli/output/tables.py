@@ -94,7 +94,7 @@ def _format_globs(texts: list[str]) -> str:
     )
 
 
-def _attempts(peer: dict[str, Any]) -> str | None:
+def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
     """Describe the failed connection attempts to an unreachable peer."""
     status = peer["sync_status"]
     if peer["state"] != "disconnected" or not peer.get("enabled", True):
@@ -106,7 +106,7 @@ def _attempts(peer: dict[str, Any]) -> str | None:
 def _notes(peer: dict[str, Any]) -> list[str]:
     """Return the problems of a peer, and the settings of its link."""
     error = peer["sync_status"]["last_error"]
-    errors = (peer["reason"], error, _attempts(peer), peer.get("push_error"))
+    errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
     notes = list(dict.fromkeys(text for text in errors if text))
     if peer.get("last_offer_at") and peer["state"] != "active":
         notes.append(f"it pushes to this node, last {ago(peer['last_offer_at'])}")
