@@ -75,7 +75,7 @@ def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed:
             await conversion.stage(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
             await bridge.run(_switch_local, record, local, where, cluster, key)
-            await conversion.finish(key, _purge(where, purges))
+            await conversion.finish(key, _make_purge_callbacks(where, purges))
             return conversion.files
 
         files = run_with_client(where.node, work)
@@ -174,7 +174,7 @@ def _switch_local(
         )
 
 
-def _purge(where: ServerPath, purges: list[Reply]) -> Purge:
+def _make_purge_callbacks(where: ServerPath, purges: list[Reply]) -> Purge:
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
