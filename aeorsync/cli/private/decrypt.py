@@ -38,7 +38,7 @@ _THERE: Final = "another file exists at this path; it was left alone"
 
 def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
     """Decrypt all that can be; the report names the rest."""
-    store = _store(folder)
+    store = _find_encrypted_store(folder)
     if output.resolve().is_relative_to(store.resolve()):
         raise CommandError(
             f"{output} is inside {store}: choose an output folder outside it", Exit.USAGE
@@ -58,7 +58,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
     report.end("decrypted", as_json=as_json, is_quiet=False)
 
 
-def _store(folder: Path) -> Path:
+def _find_encrypted_store(folder: Path) -> Path:
     """Find the encrypted store: the given folder, its sibling, or its only store subfolder."""
     with suppress(OSError):
         inside = list(folder.glob(f"*{layout.SUFFIX}")) if folder.is_dir() else []
