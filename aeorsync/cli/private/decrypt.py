@@ -71,15 +71,15 @@ def _find_encrypted_store(folder: Path) -> Path:
 
 def _unlock(store: Path) -> FolderKey:
     name = str(store).removesuffix(layout.SUFFIX)
-    kdf = vault.parse_kdf(name, _small(store / layout.KDF))
+    kdf = vault.parse_kdf(name, _read_small_file(store / layout.KDF))
     members = []
     for file in sorted((store / layout.KEYS).glob("*.json")):
         with suppress(OSError, ForgedError, *UNREADABLE):
-            members.append(vault.StoredSlot("", "", msgspec.json.decode(_small(file), type=Slot)))
+            members.append(vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=Slot)))
     return vault.open_with_passphrase(name, kdf, members, ask_passphrase(name))[0]
 
 
-def _small(file: Path) -> bytes:
+def _read_small_file(file: Path) -> bytes:
     with _regular(str(file), None) as opened:
         return opened.read(MIB)
 
