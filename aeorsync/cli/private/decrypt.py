@@ -80,12 +80,12 @@ def _unlock(store: Path) -> FolderKey:
 
 
 def _read_small_file(file: Path) -> bytes:
-    with _regular(str(file), None) as opened:
+    with _open_regular_file(str(file), None) as opened:
         return opened.read(MIB)
 
 
 @contextmanager
-def _regular(name: str, folder: int | None) -> Iterator[BinaryIO]:
+def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
     """Open a file to read; nodes have only files in a private folder."""
     if not stat.S_ISREG(os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode):
         raise ForgedError("it was written without the key")
@@ -143,7 +143,7 @@ class _Decryptor:
         with self._made([*way, own] if is_folder else way) as folder:
             if is_folder:
                 return
-            with _regular(name, source) as file:
+            with _open_regular_file(name, source) as file:
                 pieces = _pieces(file)
                 seal = seals.open_seal(self._key, next(pieces, b""), path, None)
                 if _is_there(folder, own, seal):
@@ -213,7 +213,7 @@ def _is_there(folder: int, name: str, seal: Seal) -> bool:
         if os.readlink(name, dir_fd=folder) == seal.target:
             return True
     elif seal.kind == "file" and stat.S_ISREG(mode):
-        with _regular(name, folder) as file:
+        with _open_regular_file(name, folder) as file:
             if hash_of(file) == seal.content:
                 return True
     raise ConflictError(_THERE)
