@@ -47,7 +47,7 @@ def decrypt_folder(folder: Path, output: Path, *, as_json: bool) -> None:
     try:
         key = _unlock(store)
         output.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with _opened(store) as source, _opened(output) as top:
+        with _open_folder(store) as source, _open_folder(output) as top:
             _Decryptor(key, top, report).walk(source, "")
     except (OSError, AeorError) as error:
         code = getattr(error, "exit_code", None) or exit_code_of(error)
@@ -94,7 +94,7 @@ def _open_regular_file(name: str, folder: int | None) -> Iterator[BinaryIO]:
 
 
 @contextmanager
-def _opened(name: str | Path, above: int | None = None) -> Iterator[int]:
+def _open_folder(name: str | Path, above: int | None = None) -> Iterator[int]:
     """Open a folder; one in another folder never through a symlink."""
     handle = os.open(name, _FOLDER if above is None else _FOLDER | os.O_NOFOLLOW, dir_fd=above)
     try:
@@ -128,7 +128,7 @@ class _Decryptor:
                     path = self._key.show(hidden)
                     self._entry(source, name, path, is_folder=is_folder)
                 if is_folder:
-                    with _opened(name, source) as inner:
+                    with _open_folder(name, source) as inner:
                         self.walk(inner, f"{hidden}/")
             except ForgedError as error:
                 self._report.note_forged(path, f"forged: {error.message}")
@@ -167,7 +167,7 @@ class _Decryptor:
                 with suppress(FileExistsError):
                     os.mkdir(name, dir_fd=folder)
                 try:
-                    folder = stack.enter_context(_opened(name, folder))
+                    folder = stack.enter_context(_open_folder(name, folder))
                 except OSError as error:
                     if error.errno in {errno.ELOOP, errno.ENOTDIR}:
                         raise ConflictError(_THERE) from error
