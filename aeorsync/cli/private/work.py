@@ -70,8 +70,8 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
         await vault.add_slot(store.node, store.root, store.key, generated, name)
 
     _run_on_store(where, add)
-    store = _glob(vault.store_of(where.path))
-    rules = [f"{_glob(where.path)}=-r--l---", f"{store}=crudl---", f"{store}/**=crudl---"]
+    store = _path_to_glob(vault.store_of(where.path))
+    rules = [f"{_path_to_glob(where.path)}=-r--l---", f"{store}=crudl---", f"{store}/**=crudl---"]
     if as_json:
         say_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
         return
@@ -202,7 +202,7 @@ def say_wrapped(text: str, command: str | None = None) -> None:
         say(Text(f"    {command}", "cyan"))
 
 
-def _glob(path: str) -> str:
+def _path_to_glob(path: str) -> str:
     """Return the glob of a path, as plain as people would write it."""
     return literal(path).replace("\\-", "-")
 
