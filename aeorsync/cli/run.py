@@ -40,7 +40,7 @@ def run(words: Sequence[str], name: str | None = None) -> int:
             _print_json_error(told(), Exit.USAGE)
         raise
     except Exception as error:  # noqa: BLE001  # the top-level handler
-        return _report(error, as_json=as_json)
+        return _report_error(error, as_json=as_json)
     return Exit.OK
 
 
@@ -52,7 +52,7 @@ def _flush() -> None:
         discard_stdout()
 
 
-def _report(error: Exception, *, as_json: bool) -> int:
+def _report_error(error: Exception, *, as_json: bool) -> int:
     """Print an error, and return the exit code."""
     code = error.exit_code if isinstance(error, StartupError | CommandError) else Exit.FAILED
     if isinstance(error, AeorError):
