@@ -144,7 +144,7 @@ class PartialLine(NamedTuple):
     start: int  # where the word at the cursor begins
 
 
-def follow(words: Sequence[str]) -> tuple[Any, list[str]]:
+def resolve_command_context(words: Sequence[str]) -> tuple[Any, list[str]]:
     """Return the context of the innermost group or command, and the words after its name."""
     context, rest = _context(_root(), "aeorsync", None), list(words)
     while rest and rest[0] in getattr(context.command, "commands", {}):
@@ -155,14 +155,14 @@ def follow(words: Sequence[str]) -> tuple[Any, list[str]]:
 
 def is_group(words: Sequence[str]) -> bool:
     """Whether words name a group of commands, and nothing else."""
-    context, rest = follow(words)
+    context, rest = resolve_command_context(words)
     return bool(words) and not rest and hasattr(context.command, "commands")
 
 
 def complete(inside: Sequence[str], typed: PartialLine) -> Iterator[Suggestion]:
     """Yield what may stand at the cursor of a line that is typed inside a group of commands."""
     words = typed.words[1:] if typed.words[:1] == ["aeorsync"] else [*inside, *typed.words]
-    context, rest = follow(words)
+    context, rest = resolve_command_context(words)
     if hasattr(context.command, "commands"):
         if not rest:
             names = context.command.list_commands(context)
