@@ -174,7 +174,7 @@ def complete(inside: Sequence[str], typed: PartialLine) -> Iterator[Suggestion]:
         context.info_name, list(rest), parent=context.parent, resilient_parsing=True
     )
     is_option = typed.last.startswith("-") and "--" not in rest
-    yield from _flags(own, typed.last) if is_option else _values(own, rest, typed.last)
+    yield from _suggest_flags(own, typed.last) if is_option else _values(own, rest, typed.last)
 
 
 def split(text: str) -> PartialLine:
@@ -201,7 +201,7 @@ def split(text: str) -> PartialLine:
     return PartialLine(words, word, start if is_word else len(text))
 
 
-def _flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: ANN401  # typer hides what it is
+def _suggest_flags(context: Any, last: str) -> Iterator[Suggestion]:  # noqa: ANN401  # typer hides what it is
     for one in context.command.get_params(context):
         if one.param_type_name == "option" and not one.hidden:
             names = (name for name in (*one.opts, *one.secondary_opts) if name.startswith("--"))
