@@ -29,10 +29,10 @@ def status(*, caller: Caller) -> None:
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
-    caller.show({**reply, **facts}, lambda it: _draw(it, caller.node))
+    caller.show({**reply, **facts}, lambda it: _render_status(it, caller.node))
 
 
-def _draw(reply: Reply, node: Target) -> list[RenderableType]:
+def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
     head = Text.assemble(
         ("aeorsync", "bold green"), f" {reply['version']} at ", (reply["url"], "bold")
     )
