@@ -38,7 +38,7 @@ def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
     )
     lines: list[RenderableType] = [
         head,
-        Text(f"  {_named(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"),
+        Text(f"  {_format_node_name(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"),
         _draw_conflicts(reply, node),
         *_draw_absence(reply.get("absence"), node),
         *_draw_search(reply.get("search")),
@@ -52,7 +52,7 @@ def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
     return [*lines, Text(f"No peers. To add one: {link}", "dim")]
 
 
-def _named(reply: Reply) -> str:
+def _format_node_name(reply: Reply) -> str:
     node = f"node {reply['node_id']}"
     return f"{printable(reply['name'])} ({node})" if reply.get("name") else node
 
