@@ -241,7 +241,7 @@ def _select_folders(
     if local is not None or flags != FolderFlags():
         text = "--all reads folders and their options from aeorsync.toml: do not also pass them"
         raise StartupError(text, Exit.USAGE)
-    return _configured(config)
+    return _load_configured_folders(config)
 
 
 def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFolder:
@@ -262,7 +262,7 @@ def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFo
     )
 
 
-def _configured(config: str | None) -> tuple[SyncFolder, ...]:
+def _load_configured_folders(config: str | None) -> tuple[SyncFolder, ...]:
     """Return the folders of ``aeorsync.toml``; at least one."""
     file = table.find(config)
     found = table.load(file) if file.exists() else ()
