@@ -131,7 +131,7 @@ def exit_code(error: Exception) -> int:
     return next((code for kind, code in _CODES if isinstance(error, kind)), Exit.FAILED)
 
 
-def code_of(outcome: Outcome, status: Status) -> int:
+def exit_code_for_outcome(outcome: Outcome, status: Status) -> int:
     """Return the exit code for the result of a pass."""
     if any(problem.why is ProblemReason.HELD for problem in outcome.problems):
         return Exit.MASS_DELETION

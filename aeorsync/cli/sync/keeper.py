@@ -28,7 +28,7 @@ from msgspec.structs import replace
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.failures import (
     NotAFolderError,
-    code_of,
+    exit_code_for_outcome,
     exit_code,
     explain_failure,
     is_mistyped,
@@ -348,7 +348,7 @@ class FolderRunner:
                 )
             await bridge.run(self._status.start)
             outcome = await sync.run_once(self._report)
-            return code_of(outcome, sync.status())
+            return exit_code_for_outcome(outcome, sync.status())
 
     async def _after_passes(self, watcher: Watcher) -> None:
         while True:
