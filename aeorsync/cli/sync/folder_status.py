@@ -85,7 +85,7 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     note = record.read()
     if note is None:
         return None
-    client = _client(note, liveness, is_running=is_running)
+    client = _derive_client_state(note, liveness, is_running=is_running)
     is_silent = client in {ClientState.NONE, ClientState.NOT_RESPONDING} and not note.exit_code
     if is_silent and not _is_writable(record):
         reason = f"{record.folder} is read-only or full, so no client can record its work"
@@ -96,7 +96,7 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     return _corrected(note, client)
 
 
-def _client(note: StatusRecord, liveness: Liveness, *, is_running: bool) -> ClientState:
+def _derive_client_state(note: StatusRecord, liveness: Liveness, *, is_running: bool) -> ClientState:
     if liveness is Liveness.HUNG:
         return ClientState.NOT_RESPONDING
     if liveness is Liveness.ALIVE and note.started_at:
