@@ -93,7 +93,7 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
         return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
     if client is not ClientState.NOT_RESPONDING and pause.is_requested(record.folder):
         return FolderStatus(_unfinished(note), ClientState.PAUSED)
-    return _corrected(note, client)
+    return _derive_folder_status(note, client)
 
 
 def _derive_client_state(note: StatusRecord, liveness: Liveness, *, is_running: bool) -> ClientState:
@@ -110,7 +110,7 @@ def _derive_client_state(note: StatusRecord, liveness: Liveness, *, is_running: 
     return ClientState.NONE if liveness is Liveness.ABSENT else ClientState.STARTING
 
 
-def _corrected(note: StatusRecord, client: ClientState) -> FolderStatus:
+def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStatus:
     restart = f"restart its service, or run `{note.command} --watch`."
     if client is ClientState.WAITING:
         _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
