@@ -89,7 +89,7 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     is_silent = client in {ClientState.NONE, ClientState.NOT_RESPONDING} and not note.exit_code
     if is_silent and not _is_writable(record):
         reason = f"{record.folder} is read-only or full, so no client can record its work"
-        stopped = replace(_stopped(note, reason), exit_code=Exit.PROBLEMS)
+        stopped = replace(_mark_stopped(note, reason), exit_code=Exit.PROBLEMS)
         return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
     if client is not ClientState.NOT_RESPONDING and pause.is_requested(record.folder):
         return FolderStatus(_unfinished(note), ClientState.PAUSED)
@@ -120,18 +120,18 @@ def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStat
     if client is ClientState.NOT_RESPONDING:
         reason = "the watching client is suspended, or it or the folder's disk hangs"
         advice = f"If that lasts, end it with kill -9 {note.pid}. Then {restart}"
-        return FolderStatus(_stopped(note, reason), client, advice if note.pid else "")
+        return FolderStatus(_mark_stopped(note, reason), client, advice if note.pid else "")
     if client is ClientState.NONE and note.started_at:
         reason = "the watching client has exited"
         if note.cause:
             reason += f". It was waiting: {note.reason}"
         forget = forget_command(note.local)
         advice = f"To continue, {restart} If you no longer sync this folder, run `{forget}`."
-        return FolderStatus(_stopped(note, reason), client, advice)
+        return FolderStatus(_mark_stopped(note, reason), client, advice)
     return FolderStatus(note, client)
 
 
-def _stopped(note: StatusRecord, reason: str) -> StatusRecord:
+def _mark_stopped(note: StatusRecord, reason: str) -> StatusRecord:
     return replace(_unfinished(note), state=FolderState.STOPPED, reason=reason)
 
 
