@@ -92,7 +92,7 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
         stopped = replace(_mark_stopped(note, reason), exit_code=Exit.PROBLEMS)
         return FolderStatus(stopped, client, "Make it writable, or free some space on its disk.")
     if client is not ClientState.NOT_RESPONDING and pause.is_requested(record.folder):
-        return FolderStatus(_unfinished(note), ClientState.PAUSED)
+        return FolderStatus(_mark_waiting(note), ClientState.PAUSED)
     return _derive_folder_status(note, client)
 
 
@@ -116,7 +116,7 @@ def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStat
         _, when = _CAUSES.get(note.cause, _CAUSES[Cause.PRIVATE.value])
         return FolderStatus(note, client, f"Syncing resumes automatically when {when}.")
     if client is ClientState.STARTING:
-        return FolderStatus(_unfinished(note), client)
+        return FolderStatus(_mark_waiting(note), client)
     if client is ClientState.NOT_RESPONDING:
         reason = "the watching client is suspended, or it or the folder's disk hangs"
         advice = f"If that lasts, end it with kill -9 {note.pid}. Then {restart}"
@@ -132,10 +132,10 @@ def _derive_folder_status(note: StatusRecord, client: ClientState) -> FolderStat
 
 
 def _mark_stopped(note: StatusRecord, reason: str) -> StatusRecord:
-    return replace(_unfinished(note), state=FolderState.STOPPED, reason=reason)
+    return replace(_mark_waiting(note), state=FolderState.STOPPED, reason=reason)
 
 
-def _unfinished(note: StatusRecord) -> StatusRecord:
+def _mark_waiting(note: StatusRecord) -> StatusRecord:
     """Return a note that claims neither a completed sync nor an earlier failure."""
     return replace(note.without_failure(), state=FolderState.WAITING)
 
