@@ -192,9 +192,9 @@ class Row:
             yield f"{decimal(progress.bytes_done)}/{decimal(progress.bytes_total)}"
             if bytes_rate:
                 yield f"{decimal(int(bytes_rate))}/s"
-                yield _left((progress.bytes_total - progress.bytes_done) / bytes_rate)
+                yield _format_time_left((progress.bytes_total - progress.bytes_done) / bytes_rate)
         elif files_rate and progress.files_total:
-            yield _left((progress.files_total - progress.files_done) / files_rate)
+            yield _format_time_left((progress.files_total - progress.files_done) / files_rate)
         if self._current:
             yield redact(self._current)
 
@@ -207,7 +207,7 @@ class Row:
         return (files_now - files) / took, (size_now - size) / took
 
 
-def _left(seconds: float) -> str:
+def _format_time_left(seconds: float) -> str:
     minutes, rest = divmod(round(max(0.0, seconds)), 60)
     hours, minutes = divmod(minutes, 60)
     return f"{hours}:{minutes:02}:{rest:02} left" if hours else f"{minutes}:{rest:02} left"
