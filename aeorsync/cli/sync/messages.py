@@ -63,7 +63,7 @@ def important_line(event: Event) -> StyledLine | None:
             style = "dim" if why in events.EXPECTED_REASONS else "red"
             word = "left alone" if why in events.EXPECTED_REASONS else "problem"
             is_sentence = why in events.EXPECTED_REASONS and message.startswith(f"{path} ")
-            return [(word, style), (f"{':' * is_sentence} {about(path, message)}", "")]
+            return [(word, style), (f"{':' * is_sentence} {prefix_with_path(path, message)}", "")]
         case events.Offline(reason) | events.Blocked(reason):
             word = "offline" if isinstance(event, events.Offline) else "waiting"
             return [(word, "yellow"), (f", will keep trying: {redact(reason)}", "")]
@@ -71,7 +71,7 @@ def important_line(event: Event) -> StyledLine | None:
             return None
 
 
-def about(path: str, message: str) -> str:
+def prefix_with_path(path: str, message: str) -> str:
     """Return a message with its path, which is not repeated if the message begins with it."""
     return redact(message if message.startswith(path) else f"{path}: {message}")
 

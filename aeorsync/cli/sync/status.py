@@ -15,7 +15,7 @@ from rich.text import Text
 from aeorsync.cli.output.tables import ago
 from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.cli.sync.held import held_facts, with_command_lines
-from aeorsync.cli.sync.messages import about
+from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -136,7 +136,7 @@ def _lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _rest(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
     for trouble in note.problems[:_MAX_SHOWN]:
-        first, *rest = _prose(f"{trouble.why} {about(trouble.path, trouble.message)}", width)
+        first, *rest = _prose(f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width)
         first.stylize("red", 2, 2 + len(trouble.why))
         yield from (first, *rest)
     count = max(note.problem_count, len(note.problems))
