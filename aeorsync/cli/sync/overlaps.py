@@ -66,7 +66,7 @@ def refuse_overlaps(
         else:
             continue
         if not is_apart:
-            raise StartupError(_text(note, other), Exit.CONFIG)
+            raise StartupError(_nested_folders_message(note, other), Exit.CONFIG)
 
 
 def _meet_on_server(one: StatusRecord, other: StatusRecord) -> bool:
@@ -103,7 +103,7 @@ def _excludes(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
     return False
 
 
-def _text(one: StatusRecord, other: StatusRecord) -> str:
+def _nested_folders_message(one: StatusRecord, other: StatusRecord) -> str:
     return redact(
         f"{one.local} and {other.local} are nested, and so are {one.path} and {other.path} on "
         "the server, so each would copy the other endlessly. Nothing was changed. Use "
