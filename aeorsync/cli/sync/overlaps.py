@@ -140,7 +140,7 @@ class SyncMarker(msgspec.Struct, frozen=True):
 def write_sync_marker(folder: SyncFolder, place: FolderRecord, note: StatusRecord) -> None:
     """Mark a folder as synced, for other users. Blocking."""
     with suppress(OSError, AttributeError):
-        data = msgspec.json.encode(_sign(folder, note))
+        data = msgspec.json.encode(_make_sync_marker(folder, note))
         if _read(folder.local, place.folder.name) != data:
             os.setxattr(folder.local, _NAME + place.folder.name, data)
 
@@ -156,7 +156,7 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
 
     Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.
     """
-    ours, here = _sign(folder, note), Path(os.path.realpath(folder.local))
+    ours, here = _make_sync_marker(folder, note), Path(os.path.realpath(folder.local))
     for top in _above(here):
         for sign in _signs(top, own):
             inner = str(here.relative_to(top))
@@ -166,7 +166,7 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
                 raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
 
 
-def _sign(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
+def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
     paths = note.path.strip("/").split("/") if note.path != "/" else []
     above = ["/".join(paths[:count]) for count in range(len(paths) + 1)]
     server = note.cluster or note.url
