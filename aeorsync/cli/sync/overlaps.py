@@ -157,7 +157,7 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
     Blocking. ``own`` holds the names of this user's records, which `refuse_overlaps` checks.
     """
     ours, here = _make_sync_marker(folder, note), Path(os.path.realpath(folder.local))
-    for top in _above(here):
+    for top in _folder_and_ancestors(here):
         for sign in _signs(top, own):
             inner = str(here.relative_to(top))
             is_same = inner == "." and sign.places == ours.places
@@ -184,7 +184,7 @@ def _make_sync_marker(folder: SyncFolder, note: StatusRecord) -> SyncMarker:
     )
 
 
-def _above(folder: Path) -> Iterator[Path]:
+def _folder_and_ancestors(folder: Path) -> Iterator[Path]:
     """Yield a folder and those above it, as far as a scan of them would come down to it."""
     mount = None
     for top in (folder, *folder.parents):
