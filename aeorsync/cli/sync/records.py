@@ -30,7 +30,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
 
     ``text`` is the folder; or the URL it was synced with, if one folder has several.
     """
-    place, note = _find(text, "forget")
+    place, note = _find_synced_folder(text, "forget")
     # Afterwards only the marker says that the folder is private.
     PrivateFolders(app_directory("XDG_STATE_HOME")).mark_recorded()
     is_watched = heartbeat.read(place.folder) is not heartbeat.Liveness.ABSENT
@@ -74,7 +74,7 @@ def release(text: str | None, sides: Sequence[Side] = (), *, as_json: bool) -> i
     ``text`` is the folder; or the URL it was synced with, if one folder has several. Without
     ``sides``, there must be no doubt which deletions the user means.
     """
-    place, note = _find(text, "release")
+    place, note = _find_synced_folder(text, "release")
     name = redact(note.local)
     if not place.ledger.exists():
         raise StartupError(f"{name} has never completed a sync; nothing is held", Exit.USAGE)
@@ -126,7 +126,7 @@ def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:
     return held
 
 
-def _find(text: str | None, verb: str) -> tuple[FolderRecord, StatusRecord]:
+def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, StatusRecord]:
     """Find a synced folder by its path, or by the URL it was synced with.
 
     ``verb`` says what the command does with it, for the error if there is none or several.
