@@ -48,7 +48,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
         print(json.dumps({"forgotten": facts}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_pair(note)}\nAll local and remote files are unchanged. If the two are "
+        f"forgot {_format_sync_pair(note)}\nAll local and remote files are unchanged. If the two are "
         "synced again, they are\ncompared from scratch. A file that differs becomes a "
         "conflict, unless the server\nkeeps it as an older version. An unchanged file that "
         "was deleted on the server\nis deleted here too, if the server can restore it."
@@ -144,12 +144,12 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
     if not found:
         raise StartupError(f"{redact(text)} is not a synced folder; {advice}", Exit.USAGE)
     if len(found) > 1:
-        pairs = "".join(f"\n  {_pair(note)}" for _, note in found)
+        pairs = "".join(f"\n  {_format_sync_pair(note)}" for _, note in found)
         raise StartupError(
             f"several synced folders match. Specify one by its other side:{pairs}", Exit.USAGE
         )
     return found[0]
 
 
-def _pair(note: StatusRecord) -> str:
+def _format_sync_pair(note: StatusRecord) -> str:
     return redact(f"{note.local} <-> {note.url}{note.path}")
