@@ -86,11 +86,11 @@ def show_status(local: str | None, *, as_json: bool) -> int:
             console.print(
                 "No synced folders. To start: aeorsync sync LOCAL REMOTE_URL", style="dim"
             )
-    worst = min((status for status, _ in shown), key=_badness, default=None)
+    worst = min((status for status, _ in shown), key=_severity_rank, default=None)
     return Exit.OK if worst is None else worst.exit_code
 
 
-def _badness(status: FolderStatus) -> int:
+def _severity_rank(status: FolderStatus) -> int:
     return _WORST_FIRST.index(status.note.state)
 
 
