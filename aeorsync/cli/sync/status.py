@@ -74,7 +74,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
             raise StartupError(text, Exit.USAGE)
     shown = [(status, place) for place, _ in found if (status := read_status(place))]
     if as_json:
-        objects = [_facts(status, place) for status, place in shown]
+        objects = [_status_to_dict(status, place) for status, place in shown]
         print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
     else:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
@@ -102,7 +102,7 @@ def _state_code(place: FolderRecord) -> str:
     return ""
 
 
-def _facts(status: FolderStatus, place: FolderRecord) -> dict[str, Any]:
+def _status_to_dict(status: FolderStatus, place: FolderRecord) -> dict[str, Any]:
     facts = {
         **msgspec.to_builtins(status.note),
         "is_running": place.is_running or status.client is not ClientState.NONE,
