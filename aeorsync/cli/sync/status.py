@@ -80,7 +80,7 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         console = Console(highlight=False, markup=False, emoji=False, soft_wrap=True)
         width = console.width if console.is_terminal else None
         for status, place in shown:
-            for line in _lines(status, _state_code(place), width):
+            for line in _status_lines(status, _state_code(place), width):
                 console.print(line)
         if not shown:
             console.print(
@@ -113,7 +113,7 @@ def _status_to_dict(status: FolderStatus, place: FolderRecord) -> dict[str, Any]
     return {**facts, "state_code": code} if (code := _state_code(place)) else facts
 
 
-def _lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
+def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterator[Text]:
     note = status.note
     arrow = {"pull": "<-", "push": "->"}.get(note.direction, "<->")
     remote = redact(f"{note.url}{note.path}")
