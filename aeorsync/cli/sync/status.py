@@ -123,8 +123,8 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
         (_state(note, status.client), _STYLES[note.state]),
         f"; {_CLIENTS[status.client]}; last pass {ago(note.last_pass)}",
     )
-    yield from _prose(note.reason, width)
-    yield from _prose(status.advice, width)
+    yield from _wrap_message(note.reason, width)
+    yield from _wrap_message(status.advice, width)
     if code:
         yield Text(f"  private; state {code}, the same on every device that is in sync")
     if note.waiting and note.state is not FolderState.WAITING:
@@ -136,7 +136,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _rest(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
     for trouble in note.problems[:_MAX_SHOWN]:
-        first, *rest = _prose(f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width)
+        first, *rest = _wrap_message(f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width)
         first.stylize("red", 2, 2 + len(trouble.why))
         yield from (first, *rest)
     count = max(note.problem_count, len(note.problems))
@@ -146,7 +146,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
 
 
-def _prose(message: str, width: int | None) -> Iterator[Text]:
+def _wrap_message(message: str, width: int | None) -> Iterator[Text]:
     """Yield the lines of a message. Commands and paths are not wrapped, so they can be copied."""
     for line in f"  {with_command_lines(redact(message))}".splitlines() if message else ():
         if width is not None and not line.lstrip().startswith("aeorsync "):
