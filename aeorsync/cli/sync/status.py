@@ -120,7 +120,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     yield Text.assemble((redact(note.local), "bold"), f" {arrow} {remote}")
     yield Text.assemble(
         "  ",
-        (_state(note, status.client), _STYLES[note.state]),
+        (_describe_state(note, status.client), _STYLES[note.state]),
         f"; {_CLIENTS[status.client]}; last pass {ago(note.last_pass)}",
     )
     yield from _wrap_message(note.reason, width)
@@ -158,7 +158,7 @@ def _wrap_message(message: str, width: int | None) -> Iterator[Text]:
             yield Text(line)
 
 
-def _state(note: StatusRecord, client: ClientState) -> str:
+def _describe_state(note: StatusRecord, client: ClientState) -> str:
     text = ""
     # Without a client, nothing is known about the time since the last pass.
     is_current = client is not ClientState.NONE
