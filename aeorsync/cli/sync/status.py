@@ -130,7 +130,7 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     if note.waiting and note.state is not FolderState.WAITING:
         yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not synced yet")
     for late in note.late[:_MAX_SHOWN]:
-        yield Text.assemble("  ", (late.why, "yellow"), f" {redact(late.path)}{_share(late)}")
+        yield Text.assemble("  ", (late.why, "yellow"), f" {redact(late.path)}{_format_transferred(late)}")
     for copies in note.conflicts[:_MAX_SHOWN]:
         beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
@@ -188,7 +188,7 @@ def _duration(since: str) -> str:
     return since.removesuffix(" ago")
 
 
-def _share(late: Late) -> str:
+def _format_transferred(late: Late) -> str:
     """Return how much of a large file was transferred."""
     return f": {decimal(late.done)} of {decimal(late.size)}" if late.size else ""
 
