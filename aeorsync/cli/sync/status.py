@@ -134,13 +134,13 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     for copies in note.conflicts[:_MAX_SHOWN]:
         beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
-    yield from _rest(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
+    yield from _and_more_line(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
     for trouble in note.problems[:_MAX_SHOWN]:
         first, *rest = _wrap_message(f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width)
         first.stylize("red", 2, 2 + len(trouble.why))
         yield from (first, *rest)
     count = max(note.problem_count, len(note.problems))
-    yield from _rest(count, len(note.problems[:_MAX_SHOWN]))
+    yield from _and_more_line(count, len(note.problems[:_MAX_SHOWN]))
     if note.conflict_count:
         command = shlex.join(["aeorsync", "conflicts", "list", note.local])
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
@@ -193,7 +193,7 @@ def _format_transferred(late: Late) -> str:
     return f": {decimal(late.done)} of {decimal(late.size)}" if late.size else ""
 
 
-def _rest(count: int, shown: int) -> Iterator[Text]:
+def _and_more_line(count: int, shown: int) -> Iterator[Text]:
     if count > shown:
         listed = "them" if count <= MAX_LISTED else f"the first {MAX_LISTED}"
         yield Text(f"  ... and {count - shown} more; --json lists {listed}", "dim")
