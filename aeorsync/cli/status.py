@@ -38,7 +38,9 @@ def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
     )
     lines: list[RenderableType] = [
         head,
-        Text(f"  {_format_node_name(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"),
+        Text(
+            f"  {_format_node_name(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"
+        ),
         _draw_conflicts(reply, node),
         *_draw_absence(reply.get("absence"), node),
         *_draw_search(reply.get("search")),

@@ -24,7 +24,7 @@ from aeorsync.cli.sync.folder_status import ClientState, FolderStatus, read_stat
 from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_notes import StatusWriter
-from aeorsync.cli.sync.watcher import Watcher, first_of
+from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
 from aeorsync.config.settings import Exit, Target
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import heartbeat, pause
@@ -239,7 +239,7 @@ def test_a_folder_that_is_forgotten_during_a_retry_is_not_opened(
     async def until_noted() -> None:
         await noted.wait()
 
-    asyncio.run(first_of(watcher.run(sync), until_noted()))
+    asyncio.run(run_until_first_done(watcher.run(sync), until_noted()))
     assert not record.folder.exists()
 
 

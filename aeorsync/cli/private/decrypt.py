@@ -75,7 +75,9 @@ def _unlock(store: Path) -> FolderKey:
     members = []
     for file in sorted((store / layout.KEYS).glob("*.json")):
         with suppress(OSError, ForgedError, *UNREADABLE):
-            members.append(vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=Slot)))
+            members.append(
+                vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=Slot))
+            )
     return vault.open_with_passphrase(name, kdf, members, ask_passphrase(name))[0]
 
 

@@ -96,7 +96,9 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
     return _derive_folder_status(note, client)
 
 
-def _derive_client_state(note: StatusRecord, liveness: Liveness, *, is_running: bool) -> ClientState:
+def _derive_client_state(
+    note: StatusRecord, liveness: Liveness, *, is_running: bool
+) -> ClientState:
     if liveness is Liveness.HUNG:
         return ClientState.NOT_RESPONDING
     if liveness is Liveness.ALIVE and note.started_at:

@@ -28,8 +28,8 @@ from msgspec.structs import replace
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.failures import (
     NotAFolderError,
-    exit_code_for_outcome,
     exit_code,
+    exit_code_for_outcome,
     explain_failure,
     is_mistyped,
     worst_code,
@@ -39,7 +39,7 @@ from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps, write_syn
 from aeorsync.cli.sync.record_lookup import look_up_cluster
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_notes import StatusWriter
-from aeorsync.cli.sync.watcher import Watcher, first_of
+from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
 from aeorsync.client.call import PATIENCE_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
@@ -343,7 +343,7 @@ class FolderRunner:
         async with sync, self._status.writing(sync.status):
             if watcher := self._watcher:
                 await watcher.opened()
-                await first_of(
+                await run_until_first_done(
                     sync.watch(self._report, watcher.retry), self._after_passes(watcher)
                 )
             await bridge.run(self._status.start)

@@ -162,7 +162,11 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
             inner = str(here.relative_to(top))
             is_same = inner == "." and sign.places == ours.places
             is_skipped = inner != "." and note.is_private
-            if not (is_same or is_skipped) and ours.overlaps_with(sign) and _includes(top, sign, inner):
+            if (
+                not (is_same or is_skipped)
+                and ours.overlaps_with(sign)
+                and _includes(top, sign, inner)
+            ):
                 raise StartupError(_text_of_sign(here, top, sign), Exit.CONFIG)
 
 

@@ -311,7 +311,9 @@ class LocalFolder:
             private_folders=PrivateFolders(app_directory("XDG_STATE_HOME")),
         )
 
-    def _relevant_problems(self, ledger: Ledger, problems: Iterable[Problem]) -> dict[str, Problem]:
+    def _relevant_problems(
+        self, ledger: Ledger, problems: Iterable[Problem]
+    ) -> dict[str, Problem]:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
         own_there = exclusions.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)

@@ -130,13 +130,17 @@ def _status_lines(status: FolderStatus, code: str, width: int | None) -> Iterato
     if note.waiting and note.state is not FolderState.WAITING:
         yield Text(f"  {note.waiting} path{'s' * (note.waiting != 1)} not synced yet")
     for late in note.late[:_MAX_SHOWN]:
-        yield Text.assemble("  ", (late.why, "yellow"), f" {redact(late.path)}{_format_transferred(late)}")
+        yield Text.assemble(
+            "  ", (late.why, "yellow"), f" {redact(late.path)}{_format_transferred(late)}"
+        )
     for copies in note.conflicts[:_MAX_SHOWN]:
         beside = ", ".join(map(redact, copies.copies)) or "one side deleted it"
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _and_more_line(note.conflict_count, len(note.conflicts[:_MAX_SHOWN]))
     for trouble in note.problems[:_MAX_SHOWN]:
-        first, *rest = _wrap_message(f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width)
+        first, *rest = _wrap_message(
+            f"{trouble.why} {prefix_with_path(trouble.path, trouble.message)}", width
+        )
         first.stylize("red", 2, 2 + len(trouble.why))
         yield from (first, *rest)
     count = max(note.problem_count, len(note.problems))

@@ -78,7 +78,7 @@ class Watcher:
     async def run(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
         """Call ``sync`` again whenever it fails, until cancelled; raise only a permanent error."""
         try:
-            await first_of(self._sync_forever(sync), self._beat_forever())
+            await run_until_first_done(self._sync_forever(sync), self._beat_forever())
         finally:
             self._heartbeat.close()
 
@@ -103,7 +103,7 @@ class Watcher:
     async def _sync_forever(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
         while True:
             try:
-                await first_of(self._attempt(sync), self._until_paused())
+                await run_until_first_done(self._attempt(sync), self._until_paused())
             except _ForgottenError:
                 await self._until_synced_again()
             except RecordsLostError as error:
@@ -267,7 +267,7 @@ class Watcher:
                 self._heartbeat.beat(is_current=self._status.is_saved())
 
 
-async def first_of(*work: Coroutine[Any, Any, None]) -> None:
+async def run_until_first_done(*work: Coroutine[Any, Any, None]) -> None:
     """Run all until one ends, then cancel the others; raise what it has raised."""
     tasks = [asyncio.create_task(one) for one in work]
     try:

@@ -30,7 +30,11 @@ def test_the_word_at_the_cursor_needs_no_closing_quote(text: str) -> None:
 
 
 def test_completion_offers_the_commands_of_the_cli() -> None:
-    names = {one.name for one in session.resolve_command_context([])[0].command.commands.values() if not one.hidden}
+    names = {
+        one.name
+        for one in session.resolve_command_context([])[0].command.commands.values()
+        if not one.hidden
+    }
     assert set(offered("")) == names
     assert app.info.name == "aeorsync"
     assert offered("clus") == ["cluster"]
