@@ -97,4 +97,4 @@ class NodeTls:
 
     def _reject_revoked(self, serial: int) -> None:
         if self._roster is not None:
-            self._roster.revocations.refuse(Serial.of(serial).node_id, serial)
+            self._roster.revocations.reject_if_revoked(Serial.of(serial).node_id, serial)

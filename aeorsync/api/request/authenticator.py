@@ -118,7 +118,7 @@ class Authenticator:
         node_id = caller_id(scope) if caller.is_peer else None
         if node_id is not None:
             roster = self.node.member.roster
-            roster.revocations.refuse(node_id, caller_certificate(scope))
+            roster.revocations.reject_if_revoked(node_id, caller_certificate(scope))
             await roster.refuse_removed(node_id)
             run = caller_run(scope)
             if run is not None:

@@ -174,7 +174,7 @@ class Roster:
 
         RevokedError if its certificate was revoked, and it has shown no newer one.
         """
-        self.revocations.refuse(node_id, None)
+        self.revocations.reject_if_revoked(node_id, None)
         if await self.is_removed(node_id):
             who = "this node" if node_id == self.node_id else f"node {node_id}"
             raise RemovedError(f"{who} {_REMOVED_HINT}")

@@ -69,7 +69,7 @@ class Revocations:
         serial = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
         return min((at for one, at in self.all().items() if revokes(one, serial)), default=None)
 
-    def refuse(self, node_id: int, shown: int | None) -> None:
+    def reject_if_revoked(self, node_id: int, shown: int | None) -> None:
         """Reject a node whose certificate was revoked.
 
         ``shown`` is the serial of the certificate that the node presents, or None to use the one

@@ -124,9 +124,9 @@ async def test_new_certificate_is_accepted_after_a_revocation_dated_in_the_futur
     ahead, revoked = int(now.timestamp()) + 86_400, Revocations(theirs)
     revoked.add([int(Serial(1, ahead, ahead))])
     with pytest.raises(RevokedError) as refused:
-        revoked.refuse(1, int(authority.issue(b"a" * 32, 1, ["nas"], now).serial))
+        revoked.reject_if_revoked(1, int(authority.issue(b"a" * 32, 1, ["nas"], now).serial))
     told = problems.error_response(refused.value)
     await after(ours, error_from_response("http://8", told.status_code, "", bytes(told.body)))
     fresh = authority.issue(b"b" * 32, 1, ["nas"], now, Revocations(ours).until(1))
-    revoked.refuse(1, int(fresh.serial))
+    revoked.reject_if_revoked(1, int(fresh.serial))
     assert revoked.revoked_at(1) is None

@@ -17,14 +17,14 @@ def test_revoked_node_is_rejected_until_it_has_a_new_key(
     node: Repository,
 ) -> None:
     revocations = Revocations(node)
-    revocations.refuse(NODE, OLD)
+    revocations.reject_if_revoked(NODE, OLD)
     revocations.add([OLD])
     for known, shown in ((revocations, OLD), (revocations, None), (Revocations(node), OLD)):
         with pytest.raises(RevokedError, match="node 77 was revoked"):
-            known.refuse(NODE, shown)
-    revocations.refuse(NODE + 1, None)
-    revocations.refuse(NODE, NEW)
-    revocations.refuse(NODE, None)  # also without a certificate
+            known.reject_if_revoked(NODE, shown)
+    revocations.reject_if_revoked(NODE + 1, None)
+    revocations.reject_if_revoked(NODE, NEW)
+    revocations.reject_if_revoked(NODE, None)  # also without a certificate
 
 
 def test_revoking_twice_changes_nothing(node: Repository) -> None:
