@@ -115,7 +115,7 @@ class Member:
         self.node_id = repository.head.node
         self.roster = Roster(repository, facts)
         self.roles = repository.placement.roles
-        self.roles.give(role)
+        self.roles.apply_settings(role)
         self.rights = WriteRights(self.node_id, lambda: repository.policies.table, self.roles.all)
         self.absence = Absence(repository, wall, grave_retention_s)
         self.shut_out = RejectionState(repository)

@@ -74,7 +74,7 @@ class Roles:
         self._given = NO_ROLE_SETTINGS
         self._all = FollowedRecords[Mapping[int, Role]](repository, ROLES, self._read_all, {})
 
-    def give(self, said: RoleSettings) -> None:
+    def apply_settings(self, said: RoleSettings) -> None:
         """Apply the role settings of this node. `tell` stores them."""
         self._given = said
         self._all.renew()
