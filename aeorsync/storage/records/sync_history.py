@@ -131,7 +131,7 @@ class SyncHistory:
         self._lock = threading.Lock()
         self._is_silent = False
         self._db = self._open()
-        is_tidy = self._attempt(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
+        is_tidy = self._try_transaction(lambda db: _prune_rows(db, now_ms), True)  # noqa: FBT003  # its result
         self._tidy_at = now_ms + (_DAY_MS if is_tidy else 0)
 
     def begin(self, peer: int, address: str, direction: Direction, now_ms: int) -> int:
@@ -149,7 +149,7 @@ class SyncHistory:
                 self._tidy_at = now_ms
             return row
 
-        return self._attempt(work, 0)
+        return self._try_transaction(work, 0)
 
     def end(  # one keyword for each column
         self,
@@ -168,14 +168,14 @@ class SyncHistory:
             " bytes = ?, status = ?, error = ? WHERE id = ?"
         )
         change = (now_ms, files, skipped, bytes, status, error and error[:MAX_TEXT], row)
-        self._attempt(lambda db: db.execute(query, change), None)
+        self._try_transaction(lambda db: db.execute(query, change), None)
 
     def add(self, cycles: Iterable[CycleRow]) -> None:
         """Record finished cycles in one transaction, assigning new ids."""
         rows = [msgspec.structs.astuple(cycle)[1:] for cycle in cycles]
         # The query is made only of our own column names and question marks.
         query = f"INSERT INTO cycles ({_COLUMNS}) VALUES (NULL{', ?' * 10})"  # noqa: S608
-        self._attempt(lambda db: db.executemany(query, rows), None)
+        self._try_transaction(lambda db: db.executemany(query, rows), None)
 
     def rows(
         self,
@@ -204,7 +204,7 @@ class SyncHistory:
         # The query is made only of our own column names and question marks.
         query = f"SELECT {_COLUMNS} FROM cycles {where}ORDER BY id DESC LIMIT ?"  # noqa: S608
         values = (*filters.values(), limit)
-        return self._attempt(lambda db: [CycleRow(*row) for row in db.execute(query, values)], [])
+        return self._try_transaction(lambda db: [CycleRow(*row) for row in db.execute(query, values)], [])
 
     def sums(self) -> dict[tuple[int, str], CycleSums]:
         """Return the sums by node id of the peer and direction."""
@@ -217,7 +217,7 @@ class SyncHistory:
             )
             return {(peer, direction): CycleSums(*sums) for peer, direction, *sums in rows}
 
-        return self._attempt(work, {})
+        return self._try_transaction(work, {})
 
     def close(self) -> None:
         """Close the file; later calls record nothing."""
@@ -225,7 +225,7 @@ class SyncHistory:
             self._db.close()
             self._is_silent = True
 
-    def _attempt(self, work: Callable[[sqlite3.Connection], T], otherwise: T) -> T:
+    def _try_transaction(self, work: Callable[[sqlite3.Connection], T], otherwise: T) -> T:
         """Run ``work`` in one transaction; return ``otherwise`` on a database error."""
         with self._lock:
             try:
