@@ -215,7 +215,7 @@ class Chunks(Records):
         changes nothing if this may be the wrong bucket.
         """
         if places and not is_lost(self._claim.look()):
-            raise self._claim.doubt()
+            raise self._claim.wrong_bucket_error()
         # Chunks that were uploaded again or moved meanwhile have a new location and are kept.
         self._pending.drop([name for name, at in places.items() if self._pending.get(name) == at])
 

@@ -141,9 +141,9 @@ class Claim:
         if _CLAIMED.read(self._store) is None:
             return
         if not is_kept(self.look()):
-            raise self.doubt()
+            raise self.wrong_bucket_error()
 
-    def doubt(self) -> UnavailableError:
+    def wrong_bucket_error(self) -> UnavailableError:
         """Return the error for a bucket that may not be the one used before."""
         return UnavailableError(
             "the bucket does not show what it has to have, and may not be the right one; nothing"
