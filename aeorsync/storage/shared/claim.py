@@ -124,7 +124,7 @@ class Claim:
         others = sorted(marks - self._known(marks))
         what = (
             "another copy of this node's database uses the same folder of the bucket"
-            if marks - self._written(marks)
+            if marks - self._find_recorded_marks(marks)
             else "this database was at another server or address before, and may be a copy"
         )
         self.held_back = (
@@ -238,9 +238,9 @@ class Claim:
         return {name for name in names if name.startswith(f"{self._node}-")}
 
     def _known(self, marks: Collection[str]) -> set[str]:
-        return self._written(marks) if marks and self._is_at_recorded_location() else set()
+        return self._find_recorded_marks(marks) if marks and self._is_at_recorded_location() else set()
 
-    def _written(self, marks: Collection[str]) -> set[str]:
+    def _find_recorded_marks(self, marks: Collection[str]) -> set[str]:
         query = "SELECT name FROM marks WHERE name = ANY(%s)"
         return {name for (name,) in self._postgres.rows(query, (list(marks),))}
 
