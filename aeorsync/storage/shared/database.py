@@ -198,7 +198,7 @@ class Postgres:
                     "this process waits for the database",
                     reason=translate_database_error(error).message,
                 )
-            self.patiently(begin)
+            self.run_with_retries(begin)
 
     def rows(self, query: str, values: Values = ()) -> list[tuple[Any, ...]]:
         """Return all rows of a query, retrying while the database is unavailable.
@@ -211,7 +211,7 @@ class Postgres:
             with self._connection() as db:
                 return db.execute(query, values, binary=True).fetchall()
 
-        return self.patiently(ask)
+        return self.run_with_retries(ask)
 
     def write(self, work: Callable[[Db], object]) -> None:
         """Run ``work`` in a transaction, retrying while the database is unavailable.
@@ -227,7 +227,7 @@ class Postgres:
                 committing.append(db)
 
         try:
-            self.patiently(attempt)
+            self.run_with_retries(attempt)
         except AeorError as error:
             if any(db.closed for db in committing):
                 raise UnavailableError(IN_DOUBT) from error
@@ -241,7 +241,7 @@ class Postgres:
                 used = db.info.get_parameters()
             return used.get("hostaddr") or used.get("host", ""), used.get("port", "")
 
-        return self.patiently(ask)
+        return self.run_with_retries(ask)
 
     def writer(self) -> Db:
         """Return the writer's connection, with no open transaction. Not thread-safe.
@@ -264,7 +264,7 @@ class Postgres:
             except psycopg.Error:
                 self._drop_writer()
 
-    def patiently(self, work: Callable[[], T]) -> T:
+    def run_with_retries(self, work: Callable[[], T]) -> T:
         """Run ``work``, retrying for up to `PATIENCE_S` while the database is unavailable.
 
         Raises `UnavailableError` on timeout.

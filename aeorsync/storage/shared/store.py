@@ -152,7 +152,7 @@ class SharedStore(MovableRecords, Chunks):
         with self._turn:
             self._drafter, self._needed = threading.get_ident(), set()
             try:
-                self._held = self._postgres.patiently(self._acquire_write_lock)
+                self._held = self._postgres.run_with_retries(self._acquire_write_lock)
                 yield
             finally:
                 self._drafter, self._held = 0, None
@@ -331,7 +331,7 @@ class SharedStore(MovableRecords, Chunks):
         synced, since = self._pending.choose(self._needed), self._since
         token = randomness.token_bytes(16)
         try:
-            done, removed = self._postgres.patiently(
+            done, removed = self._postgres.run_with_retries(
                 lambda: self._commit(commit, synced, token, since)
             )
         except FullError:
