@@ -110,7 +110,7 @@ class PendingChunks:
             self._upload(number)
         with waiting(), self._changed:
             self._changed.wait_for(lambda: others.isdisjoint(self._moving))
-        synced = self.choose(names)
+        synced = self.select_index_batch(names)
         size = sum(len(chunk.data) for chunk in synced.small.values())
         if size > SMALL:
             self._spared += size
@@ -118,7 +118,7 @@ class PendingChunks:
                 raise _bucket_unavailable_error()
         return synced
 
-    def choose(self, names: Collection[bytes]) -> IndexBatch:
+    def select_index_batch(self, names: Collection[bytes]) -> IndexBatch:
         """Select the named chunks, uploaded or not, and the rest of the buffer if small."""
         with self._changed:
             small = dict(self._held) if self._size <= SMALL else {}

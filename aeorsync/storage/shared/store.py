@@ -247,7 +247,7 @@ class SharedStore(MovableRecords, Chunks):
         self._heard_at = now
         # An interrupted upload leaves unindexed packs. They would be deleted as garbage while this
         # process still reports their chunks as stored to a client that retries the upload.
-        if (synced := self._pending.choose(())).placed:
+        if (synced := self._pending.select_index_batch(())).placed:
             self._index(synced)
         if url and found[0] is None and self._claim.is_due():
             threads.worker_pool().submit(self._renew_claim)
@@ -328,7 +328,7 @@ class SharedStore(MovableRecords, Chunks):
             self.flush()
             with self.turn():
                 return self.commit(commit)
-        synced, since = self._pending.choose(self._needed), self._since
+        synced, since = self._pending.select_index_batch(self._needed), self._since
         token = randomness.token_bytes(16)
         try:
             done, removed = self._postgres.run_with_retries(
