@@ -65,13 +65,13 @@ class LinkUse(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.encode(self)
 
 
-def _join(versions: Sequence[LinkUse]) -> LinkUse:
+def _merge_link_counters(versions: Sequence[LinkUse]) -> LinkUse:
     """Merge counters by maximum, because a copied database continues from the original."""
     fields = LinkUse.__struct_fields__
     return LinkUse(**{field: max(getattr(one, field) for one in versions) for field in fields})
 
 
-_USES: Final = RecordSchema("link-uses", LinkUse.from_json, _join, _MAX_RECORD)
+_USES: Final = RecordSchema("link-uses", LinkUse.from_json, _merge_link_counters, _MAX_RECORD)
 
 
 class PublicLinks:
