@@ -113,12 +113,12 @@ class PublicLinks:
                 # If the new path is too long for a rule, the link keeps its old path.
                 with suppress(BadRequestError):
                     created = move.target_created
-                    _change(keys, record, link, path=move.target, thing_created=created)
+                    _update_link(keys, record, link, path=move.target, thing_created=created)
                     followed += 1
             elif (arrival := arrived.get(TreePath(link.path))) and _is_impostor(
                 draft, link, arrival
             ):
-                _change(keys, record, link, thing_created=GONE)
+                _update_link(keys, record, link, thing_created=GONE)
         return followed
 
     def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
@@ -131,7 +131,7 @@ class PublicLinks:
         for record, link in self._links(keys, lambda path: paths.is_inside(path, directory)):
             path = TreePath(link.path)
             if path != directory and access.may(path, Op.DELETE) and link.thing_created != GONE:
-                _change(keys, record, link, thing_created=GONE)
+                _update_link(keys, record, link, thing_created=GONE)
 
     def _links(
         self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
@@ -210,7 +210,7 @@ def _is_impostor(draft: Draft, link: PublicLink, move: Move) -> bool:
     return move.source not in later_paths(draft.view, move.target)
 
 
-def _change(
+def _update_link(
     keys: RecordEditor[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object
 ) -> None:
     keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
