@@ -165,7 +165,7 @@ class Roles:
                     (given if file[2] else from_cluster)[int(file[1])] = read
         given[self._node_id] = self._given  # applies even before the record is written
         nodes = sorted(from_cluster.keys() | given.keys())
-        roles = {node: _role(from_cluster.get(node), given.get(node)) for node in nodes}
+        roles = {node: _compute_effective_role(from_cluster.get(node), given.get(node)) for node in nodes}
         return {node: role for node, role in roles.items() if role != PLAIN}
 
     def _read(self, sight: Visible | None) -> RoleSettings | None:
@@ -192,7 +192,7 @@ def _path(node_id: int, *, is_given: bool = False) -> TreePath:
     return join(ROLES, f"{node_id}{'.given' * is_given}.json")
 
 
-def _role(said: RoleSettings | None, given: RoleSettings | None) -> Role:
+def _compute_effective_role(said: RoleSettings | None, given: RoleSettings | None) -> Role:
     said, given = said or NO_ROLE_SETTINGS, given or NO_ROLE_SETTINGS
     decided = [one for one in RoleSettings.__struct_fields__ if getattr(given, one) is not None]
     values = {
