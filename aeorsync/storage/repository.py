@@ -34,7 +34,7 @@ from aeorsync.storage.tree.views import is_system_key
 T = TypeVar("T")
 
 
-class Applied(msgspec.Struct, frozen=True):
+class MergeCounts(msgspec.Struct, frozen=True):
     """Counts of the changes made by merging a peer's entries."""
 
     changed: int
@@ -225,7 +225,7 @@ class Repository(PlainRepository):
         """Like `lacking`, but also protect the stored chunks for a day."""
         return lacking(self._store.touch, self._reader, contents)
 
-    def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[Applied]":
+    def apply(self, items: Sequence[tuple[bytes, Entry]], via: int) -> "Future[MergeCounts]":
         """Merge a peer's entries into the local trees, in one commit.
 
         The caller has validated the entries and stored their chunks, except where a folder limits
@@ -233,7 +233,7 @@ class Repository(PlainRepository):
         """
         return self._writer.submit(lambda draft: self._join(draft, items, via))
 
-    def _join(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> Applied:
+    def _join(self, draft: Draft, items: Sequence[tuple[bytes, Entry]], via: int) -> MergeCounts:
         # Merge discarded versions first, or this node would write its own tombstones for them.
         ordered = sorted(items, key=lambda item: not is_history_key(item[0]))
         changed = [key for key, entry in ordered if draft.merge(key, entry, via)]
@@ -244,7 +244,7 @@ class Repository(PlainRepository):
         files = sum(
             1 for key, sight in sights if sight.winner.kind == Kind.FILE and not is_system_key(key)
         )
-        return Applied(len(changed), conflicts, files)
+        return MergeCounts(len(changed), conflicts, files)
 
     def forget(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
         """Remove tombstones from the trees. `core.replication.knowledge` defines when.

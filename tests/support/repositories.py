@@ -14,7 +14,7 @@ from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import OURS, Intent
 from aeorsync.storage.identities import first_head
-from aeorsync.storage.repository import Applied, Repository
+from aeorsync.storage.repository import MergeCounts, Repository
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.snapshots.snapshots import Snapshot
 from aeorsync.storage.store.base import Head, Store
@@ -93,7 +93,7 @@ def files(tree: Revision) -> dict[str, bytes]:
     }
 
 
-def pull(target: Repository, source: Repository) -> Applied:
+def pull(target: Repository, source: Repository) -> MergeCounts:
     """Bring everything that ``source`` knows to ``target``, as a replication cycle would."""
     with source.view() as view:
         items = [*view.walk(system=True), *view.tombstones(system=True)]

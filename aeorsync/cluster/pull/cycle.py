@@ -37,7 +37,7 @@ from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prefetch
-from aeorsync.storage.repository import Applied, Repository
+from aeorsync.storage.repository import MergeCounts, Repository
 from aeorsync.wire.brief import Mark, mark
 from aeorsync.wire.peers import CycleTold
 from aeorsync.wire.sync import DiffEnd
@@ -84,7 +84,7 @@ class Report(msgspec.Struct, frozen=True):
         first = self.problems[0]
         return f"{self.problem_count} not taken, first {first.path}: {first.text}"
 
-    def with_page(self, complete: ApplicablePlan, applied: Applied, told: int) -> "Report":
+    def with_page(self, complete: ApplicablePlan, applied: MergeCounts, told: int) -> "Report":
         """Return this report with the results of one more page added."""
         return msgspec.structs.replace(
             self,
@@ -273,10 +273,10 @@ async def fetch(
     return ApplicablePlan(complete.new_entries, complete.problems, chunks, size, fetched.awaited)
 
 
-async def apply(context: PeerContext, news: list[IncomingEntry]) -> Applied:
+async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
     """Merge entries whose files are here into this node's tree; durable on return."""
     if not news:
-        return Applied(changed=0, conflicts=0)
+        return MergeCounts(changed=0, conflicts=0)
     items = [(item.key, item.entry) for item in news]
     applied = await bridge.await_result(context.repository.apply(items, context.link.peer_id))
     # The same commit may have brought a policy by which files that were left out belong here.
