@@ -54,7 +54,7 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
         packs, head = connect(place), first_head(new_node_id())
         conninfo, closed = (
             _with_tls_verification(place.postgres),
-            lock.release if lock else _nothing,
+            lock.release if lock else _release_no_lock,
         )
         store = SharedStore(conninfo, packs, head, SystemClock(), closed)
         if folder is None and is_used(store):
@@ -73,7 +73,7 @@ def open_store(place: SharedPlace, folder: Path | None) -> SharedStore:
     return store
 
 
-def _nothing() -> None:
+def _release_no_lock() -> None:
     """Do nothing, because there is no lock to release."""
 
 
