@@ -203,7 +203,7 @@ class ForkDraft(Draft):
 
 
 @dataclass(frozen=True, slots=True)
-class Promoted:
+class PromotionResult:
     """The result of promoting a fork."""
 
     paths: int
@@ -211,7 +211,7 @@ class Promoted:
     private: list[TreePath]  # private folders that the fork had changed; they are not promoted
 
 
-def promote(draft: Draft, fork: Fork) -> Promoted:
+def promote(draft: Draft, fork: Fork) -> PromotionResult:
     """Apply the changes of a fork to the current tree.
 
     If the tree has changed a path since the fork was created, both versions are kept as a
@@ -237,7 +237,7 @@ def promote(draft: Draft, fork: Fork) -> Promoted:
     for path in entries.keys() - skipped if private else ():
         delete_record(draft, _path(fork, path))
     sights = [sight for path in changed if (sight := draft.live(path)) is not None]
-    return Promoted(len(changed), sum(1 for sight in sights if sight.losers), private)
+    return PromotionResult(len(changed), sum(1 for sight in sights if sight.losers), private)
 
 
 def discard(draft: Draft, fork: Fork) -> None:

@@ -27,7 +27,7 @@ from aeorsync.storage.commit.past import find_past
 from aeorsync.storage.records.followed import delete_record, put_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import forks as forking
-from aeorsync.storage.snapshots.forks import Promoted
+from aeorsync.storage.snapshots.forks import PromotionResult
 from aeorsync.storage.snapshots.retention import lifecycle, require_snapshots_enabled
 from aeorsync.storage.tree.snapshot_records import (
     SNAPSHOTS,
@@ -219,7 +219,7 @@ def make_fork(repository: Repository, draft: Draft, name: str, base: str) -> For
 
 def promote_fork(
     repository: Repository, draft: Draft, text: str
-) -> tuple[Fork, Snapshot | None, Promoted]:
+) -> tuple[Fork, Snapshot | None, PromotionResult]:
     """Apply the changes of a fork to the current tree, and delete the fork.
 
     Returns the fork, the pre-promotion snapshot (None if the fork has no changes), and the result.
