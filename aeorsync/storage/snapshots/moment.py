@@ -184,7 +184,7 @@ def _state(key: bytes, entry: Entry, line: Timeline, trees: Iterable[View]) -> _
     older, first = None if line.was_deleted else line.replaced, line.first_after
     # A version may have followed the last known version and no longer be retained.
     since = line.deleted_ms if older is None else older.until
-    saved = [one for tree in trees if (one := _live(tree, key))]
+    saved = [one for tree in trees if (one := _read_snapshot_versions(tree, key))]
     if fitting := [one for one in saved if since <= one[0].updated <= line.when_ms]:
         was = max(fitting, key=lambda one: one[0].updated)
         return _State(key, was, now, was[0].updated)
@@ -213,7 +213,7 @@ def _live_versions(entry: Entry) -> tuple[Version, ...]:
     return tuple(one for one in (sight.winner, *sight.losers) if not one.deleted)
 
 
-def _live(tree: View, key: bytes) -> tuple[Version, ...]:
+def _read_snapshot_versions(tree: View, key: bytes) -> tuple[Version, ...]:
     """Return the live versions of a key in a snapshot."""
     with suppress(CorruptError):  # the snapshot was deleted a moment ago
         data = tree.live_data(key)
@@ -227,7 +227,7 @@ def _forgotten(
     """Yield the files that were deleted so long ago that only a snapshot records them."""
     with suppress(CorruptError):
         for key in (to_key(path), *(key for key, _ in tree.walk(path))):
-            was = _live(tree, key) if view.entry(key) is None else ()
+            was = _read_snapshot_versions(tree, key) if view.entry(key) is None else ()
             if was and was[0].updated <= when_ms:
                 yield key, _State(key, was, (), was[0].updated)
 
