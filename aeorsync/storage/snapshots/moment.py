@@ -168,7 +168,7 @@ def _read_subtree_state(
         elif _is_estimated(entry, line):
             undated[key] = entry.versions[0]
     for tree in trees[-1:] if around and around[-1].created_at >= when_ms else ():
-        subtree.states.update(_forgotten(view, tree, path, when_ms))
+        subtree.states.update(_find_snapshot_only_files(view, tree, path, when_ms))
     _find_moved(view, subtree, undated, when_ms)
     subtree.was_empty &= all(not one.was and one.is_known for one in subtree.states.values())
     return subtree
@@ -221,7 +221,7 @@ def _read_snapshot_versions(tree: View, key: bytes) -> tuple[Version, ...]:
     return ()
 
 
-def _forgotten(
+def _find_snapshot_only_files(
     view: View, tree: View, path: TreePath, when_ms: int
 ) -> Iterator[tuple[bytes, _State]]:
     """Yield the files that were deleted so long ago that only a snapshot records them."""
