@@ -104,7 +104,7 @@ def differences(
     for _ in range(_MAX_MOVES):
         if source_path == ROOT or not source_state.was_empty:
             break
-        origin = _origin(view, source_path, source_state)
+        origin = _find_previous_path(view, source_path, source_state)
         if origin is None:
             source_path, source_state = path, local_state  # the path was created later
             break
@@ -256,7 +256,7 @@ def _find_moved(
             subtree.states[key] = subtree.states[key]._replace(is_known=True)
 
 
-def _origin(view: View, path: TreePath, subtree: _SubtreeState) -> TreePath | None:
+def _find_previous_path(view: View, path: TreePath, subtree: _SubtreeState) -> TreePath | None:
     """Return the previous path of a moved folder or file, or None if there is none."""
     some = dict(islice(subtree.firsts.items(), _SAMPLE))
     deletions = _deletions_of(view, some.values())
