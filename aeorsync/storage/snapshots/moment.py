@@ -112,7 +112,7 @@ def differences(
     states = (
         source_state.states
         if source_path == path
-        else _moved(view, source_path, source_state, path, local_state, access)
+        else _map_moved_states(view, source_path, source_state, path, local_state, access)
     )
     found = []
     for key, state in sorted(states.items()):
@@ -269,7 +269,7 @@ def _find_previous_path(view: View, path: TreePath, subtree: _SubtreeState) -> T
     return None
 
 
-def _moved(
+def _map_moved_states(
     view: View,
     source_path: TreePath,
     source_state: _SubtreeState,
