@@ -37,9 +37,9 @@ from aeorsync.storage.snapshots.history import find_earlier_version, losing_vers
 from aeorsync.storage.snapshots.moment import (
     PathDifference,
     differences,
-    restorable,
     restore_moment,
     snapshots_around,
+    split_restorable,
     without_private,
 )
 from aeorsync.storage.tree.private_folders import private_root, refuse_restore
@@ -213,7 +213,7 @@ async def restore_at(
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:
         with node.repository.view() as view:
-            return restorable(view, found, when_ms, absent)
+            return split_restorable(view, found, when_ms, absent)
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
     build_reply = partial(_reply, path, when_ms, private, {one.path for one in blocked})

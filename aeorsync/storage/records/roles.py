@@ -165,7 +165,10 @@ class Roles:
                     (given if file[2] else from_cluster)[int(file[1])] = read
         given[self._node_id] = self._given  # applies even before the record is written
         nodes = sorted(from_cluster.keys() | given.keys())
-        roles = {node: _compute_effective_role(from_cluster.get(node), given.get(node)) for node in nodes}
+        roles = {
+            node: _compute_effective_role(from_cluster.get(node), given.get(node))
+            for node in nodes
+        }
         return {node: role for node, role in roles.items() if role != PLAIN}
 
     def _read(self, sight: Visible | None) -> RoleSettings | None:

@@ -204,7 +204,9 @@ class SyncHistory:
         # The query is made only of our own column names and question marks.
         query = f"SELECT {_COLUMNS} FROM cycles {where}ORDER BY id DESC LIMIT ?"  # noqa: S608
         values = (*filters.values(), limit)
-        return self._try_transaction(lambda db: [CycleRow(*row) for row in db.execute(query, values)], [])
+        return self._try_transaction(
+            lambda db: [CycleRow(*row) for row in db.execute(query, values)], []
+        )
 
     def sums(self) -> dict[tuple[int, str], CycleSums]:
         """Return the sums by node id of the peer and direction."""

@@ -275,7 +275,9 @@ class Chunks(Records):
     def flush(self) -> None:
         """See the contract."""
         is_drafting = self._holds_write_lock
-        self._index(self._pending.select_index_batch(self._needed) if is_drafting else self._pending.sync())
+        self._index(
+            self._pending.select_index_batch(self._needed) if is_drafting else self._pending.sync()
+        )
 
     def _index(self, synced: IndexBatch) -> None:
         if synced.small or synced.placed:

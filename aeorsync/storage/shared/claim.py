@@ -238,7 +238,11 @@ class Claim:
         return {name for name in names if name.startswith(f"{self._node}-")}
 
     def _known(self, marks: Collection[str]) -> set[str]:
-        return self._find_recorded_marks(marks) if marks and self._is_at_recorded_location() else set()
+        return (
+            self._find_recorded_marks(marks)
+            if marks and self._is_at_recorded_location()
+            else set()
+        )
 
     def _find_recorded_marks(self, marks: Collection[str]) -> set[str]:
         query = "SELECT name FROM marks WHERE name = ANY(%s)"

@@ -300,7 +300,7 @@ def without_private(
     return [one for one in found if one.path not in left], private
 
 
-def restorable(
+def split_restorable(
     view: View, found: Sequence[PathDifference], when_ms: int, absent: AbstractSet[Content]
 ) -> tuple[list[PathDifference], list[PathDifference]]:
     """Return the differences that a restore reverts, and the blocked files. Blocking.
@@ -359,7 +359,7 @@ def restore_moment(
     """
     draft.inside(path)  # concurrent changes below the path affect the result
     found, _ = without_private(draft.view, differences(draft.view, path, when_ms, access, around))
-    found, _ = restorable(draft.view, found, when_ms, absent)
+    found, _ = split_restorable(draft.view, found, when_ms, absent)
     for then in reversed(found):
         if then.now is not None and (then.was is None or then.was.kind != then.now.kind):
             _remove(draft, then, access, when_ms)
