@@ -80,7 +80,7 @@ class BatchTransfer:
         report: TransferReport,
         shown: ProgressBar,
     ) -> None:
-        """Prepare for one call of `carry`; the caller closes ``root``."""
+        """Prepare for one call of `execute_plan`; the caller closes ``root``."""
         self._client = client
         self._root = root
         self._scope = scope
@@ -91,7 +91,7 @@ class BatchTransfer:
         self._done = self._steps = 0
         self._traffic = TransferManager(self._clock)
 
-    async def carry(self, act: Act, planner: Planner) -> None:
+    async def execute_plan(self, act: Act, planner: Planner) -> None:
         """Carry out the whole plan; files that cannot be transferred are listed in the report.
 
         Raises:

@@ -154,7 +154,7 @@ class _Downloader:
                 return found
 
             carrier = BatchTransfer(client, root, scope, self._report, self._shown)
-            await carrier.carry(partial(pull, clock=SystemClock()), plan)
+            await carrier.execute_plan(partial(pull, clock=SystemClock()), plan)
             jobs: list[Job] = []
             for inside in landing.alone:
                 path = scope.absolute(inside)

@@ -195,7 +195,7 @@ class _Uploader:
                 load.taken = await self._taken(client, load)
             async with open_root(load.folder, _UNUSED_TAG, client) as root:
                 carrier = BatchTransfer(client, root, load.scope, self._report, self._shown)
-                await carrier.carry(push, load.plan)
+                await carrier.execute_plan(push, load.plan)
         self._report.problems += load.problems.items()
 
     async def _leave_private(self, client: BaseClient, load: SourceFolder) -> None:
