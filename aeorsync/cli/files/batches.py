@@ -112,7 +112,7 @@ class BatchTransfer:
                 raise CommandError(error.message, Exit.FAILED) from error
             finally:
                 await traffic.close()
-                await bridge.run(self._tidy, ledger)
+                await bridge.run(self._delete_partial_files, ledger)
         problems = {problem.path: problem.message for problem in stats.problems.values()}
         problems |= dict.fromkeys(
             left, "it keeps changing; try again when it is no longer being written"
@@ -152,7 +152,7 @@ class BatchTransfer:
             arrived = traffic.pop_finished()
             plan = await bridge.run(planner, left | arrived)
 
-    def _tidy(self, ledger: Ledger) -> None:
+    def _delete_partial_files(self, ledger: Ledger) -> None:
         """Delete partly fetched files: without the ledger, no later run can continue them."""
         for part in ledger.parts():
             with suppress(AeorError, OSError), self._root.folder(parent(part.path)) as folder:
