@@ -206,16 +206,16 @@ def decide(
 @peers.command("pull")
 def pull(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
     """Pull changes from peers now, and wait until done."""
-    _cycle(caller, peer, "pull")
+    _trigger_sync_cycle(caller, peer, "pull")
 
 
 @peers.command("push")
 def push(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
     """Push changes to peers now, and wait until done."""
-    _cycle(caller, peer, "push")
+    _trigger_sync_cycle(caller, peer, "push")
 
 
-def _cycle(caller: Caller, peer: str | None, direction: str) -> None:
+def _trigger_sync_cycle(caller: Caller, peer: str | None, direction: str) -> None:
     query = {"direction": direction}
     if peer is not None:
         query["peer"] = find_node(caller.node, peer)["node_id"]
