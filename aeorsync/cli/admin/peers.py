@@ -111,7 +111,7 @@ class PeerOptions:
             "direction": self.direction,
             "enabled": self.enable,
             "compression": self.compression,
-            "bandwidth_limit": _limit(self.bandwidth_limit),
+            "bandwidth_limit": _read_bandwidth_limit(self.bandwidth_limit),
         }
         found = {name: value for name, value in terms.items() if value is not None}
         return found | {name: None for name in _INHERITED_FIELDS if found.get(name) == _DEFAULT}
@@ -232,7 +232,7 @@ def _example_link(node: Target) -> str:
     return node_command(node, "peers", "add", "http://host:6830")
 
 
-def _limit(text: str | None) -> int | str | None:
+def _read_bandwidth_limit(text: str | None) -> int | str | None:
     if text in {None, _DEFAULT}:
         return text
     try:
