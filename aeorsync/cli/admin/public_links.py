@@ -168,7 +168,7 @@ def _draw_made(made: Reply) -> list[RenderableType]:
     line = Text(str(made["url"]), "bold").append(
         f"     {does}, until {_day(made['expires_at'])}", "not bold"
     )
-    where = _reach(str(made["url"]))
+    where = _describe_reachability(str(made["url"]))
     text = f"It works only {where}."
     if where == _HERE:
         text += (
@@ -178,7 +178,7 @@ def _draw_made(made: Reply) -> list[RenderableType]:
     return [line, Text(text, "yellow")] if where else [line]
 
 
-def _reach(url: str) -> str:
+def _describe_reachability(url: str) -> str:
     """Describe where a local address is reachable from. Empty for a public address."""
     host = urlsplit(url).hostname or ""
     try:
