@@ -166,7 +166,7 @@ def _item(key: dict[str, Any]) -> dict[str, Any]:
 def _draw_made(made: Reply) -> list[RenderableType]:
     does = "upload files" if made["hand_in"] else "view and download"
     line = Text(str(made["url"]), "bold").append(
-        f"     {does}, until {_day(made['expires_at'])}", "not bold"
+        f"     {does}, until {_format_day(made['expires_at'])}", "not bold"
     )
     where = _describe_reachability(str(made["url"]))
     text = f"It works only {where}."
@@ -198,7 +198,7 @@ def _draw_list(reply: Reply) -> list[RenderableType]:
     rows = []
     for one in reply["items"]:
         is_open = one["state"] == "open"
-        until = _day(one["expires_at"]) if is_open else str(one["state"])
+        until = _format_day(one["expires_at"]) if is_open else str(one["state"])
         used = (
             count(one["handed_in"], "file") if one["hand_in"] else count(one["downloads"], "time")
         )
@@ -208,7 +208,7 @@ def _draw_list(reply: Reply) -> list[RenderableType]:
     return [*aligned_lines(("TITLE", "PATH", "UNTIL", "USED", "LINK"), rows)]
 
 
-def _day(ms: int) -> str:
+def _format_day(ms: int) -> str:
     day = datetime.fromtimestamp(ms / 1000, UTC).astimezone()
     is_near = abs(ms - SystemClock().now_ms()) < _NEAR_MS
     return f"{day.day} {day:%B}, {day:%H:%M}" if is_near else f"{day.day} {day:%B %Y}"
