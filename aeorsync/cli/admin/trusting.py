@@ -130,10 +130,10 @@ def redeem(address: str, code: Code) -> RedeemedCode:
         values.parse_url(values.RawValue(expand_address(address, one), "ADDRESS"))
         for one in schemes
     ]
-    return asyncio.run(_redeemed(urls, code))
+    return asyncio.run(_redeem_at_first_url(urls, code))
 
 
-async def _redeemed(urls: list[str], code: Code) -> RedeemedCode:
+async def _redeem_at_first_url(urls: list[str], code: Code) -> RedeemedCode:
     guest = Guest(socket.gethostname().partition(".")[0])
     for url in urls:
         try:
