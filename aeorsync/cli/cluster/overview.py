@@ -67,14 +67,14 @@ def fetch_overview(node: Target) -> Reply:
         "full_disk": status.get("full_disk"),
         "old_versions": status.get("old_versions"),
         "held_back": status.get("held_back"),
-        "consistency": _levels(status, policies),
+        "consistency": _consistency_levels(status, policies),
         "unwritten": find_folders_without_writers(members, policies),
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
 
 
-def _levels(status: Reply, policies: list[Reply]) -> list[str]:
+def _consistency_levels(status: Reply, policies: list[Reply]) -> list[str]:
     """Return the consistency levels set by the node and by folder policies."""
     said = {status.get("consistency"), *(one["consistency"] for one in policies)}
     return sorted(map(str, said - {None}))
