@@ -60,7 +60,7 @@ def fetch_overview(node: Target) -> Reply:
         "node_id": status["node_id"],
         "name": status.get("name"),
         "cluster": status.get("cluster"),
-        "nodes": nodes(status, members, _placed(node, placement) if placement else None),
+        "nodes": nodes(status, members, _placement_by_node(node, placement) if placement else None),
         "placement": placement,
         "shut_out": status.get("shut_out"),
         "lost_packs": status.get("lost_packs"),
@@ -90,7 +90,7 @@ def find_folders_without_writers(members: list[Reply], policies: list[Reply]) ->
     ]
 
 
-def _placed(node: Target, placement: Reply) -> Placed:
+def _placement_by_node(node: Target, placement: Reply) -> Placed:
     """Return each node's share of, and pending work for, partially replicated folders."""
     found: Placed = {}
     for rule in placement["items"]:
