@@ -168,7 +168,7 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
         for node in reply["nodes"]
         if node["reason"] and node["presence"] != "paused"
     ]
-    notes += [Text(f"{display_name(node)}: {text}") for node in found for text in _work(node)]
+    notes += [Text(f"{display_name(node)}: {text}") for node in found for text in _describe_pending_work(node)]
     notes += [Text(text, "yellow") for text in _advice(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
     return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
@@ -197,7 +197,7 @@ def role(node: Reply) -> str:
     return ", ".join(text for word, text in _ROLES.items() if node[word])
 
 
-def _work(node: Reply) -> Iterator[str]:
+def _describe_pending_work(node: Reply) -> Iterator[str]:
     """Yield what a node still has to do for folders that not every node keeps."""
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
@@ -239,7 +239,7 @@ def _name(folder: str) -> str:
 
 def _title(reply: Reply) -> str:
     is_in_step = all(node["presence"] in {THIS, "active"} for node in reply["nodes"])
-    is_in_step &= not any(lag(node) or any(_work(node)) for node in reply["nodes"])
+    is_in_step &= not any(lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"])
     is_in_step &= not (reply.get("unwritten") or reply.get("lost_packs"))
     state = ", all in sync" if is_in_step and len(reply["nodes"]) > 1 else ""
     return f"{count(len(reply['nodes']), 'node')}{state}"
