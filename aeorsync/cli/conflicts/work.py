@@ -280,12 +280,12 @@ def _result_lines(node: Target, done: _Resolution, *, dry_run: bool) -> Iterable
         yield Text(f"{path}: {'would be' if dry_run else 'is'} deleted")
     else:
         shown = "would be kept" if dry_run else "is kept"
-        yield Text(f"{path}: {_named(conflict, chosen)} {shown}")
+        yield Text(f"{path}: {_version_label(conflict, chosen)} {shown}")
     commands = {one.version: undo_command(node, conflict.path, one.version) for one in kept}
     for version in conflict.versions:
         if version is chosen:
             continue
-        named = _named(conflict, version)
+        named = _version_label(conflict, version)
         if dry_run:
             yield Text(f"  would be discarded: {named}")
         elif version.id in commands:
@@ -298,7 +298,7 @@ def _result_lines(node: Target, done: _Resolution, *, dry_run: bool) -> Iterable
             yield Text(f"  discarded: {named}, which this server does not keep", "yellow")
 
 
-def _named(conflict: Conflict, version: ConflictVersion) -> str:
+def _version_label(conflict: Conflict, version: ConflictVersion) -> str:
     """Return the number of a version and what distinguishes it from the others."""
     what = "a deletion" if version.deleted else size(version.size)
     number = conflict.versions.index(version) + 1
