@@ -101,7 +101,7 @@ def print_conflict(where: ServerPath, *, as_json: bool) -> None:
     if as_json:
         say_json(to_json(conflict))
         return
-    say(*_drawn(conflict))
+    say(*_render_conflict(conflict))
 
 
 def compare(where: ServerPath, old: str, new: str) -> None:
@@ -417,7 +417,7 @@ def version_line(version: ConflictVersion) -> Text:
     )
 
 
-def _drawn(conflict: Conflict) -> Iterable[Text]:
+def _render_conflict(conflict: Conflict) -> Iterable[Text]:
     yield Text.assemble((printable(conflict.path), "bold"), f": {describe_conflict(conflict)}")
     for at, version in enumerate(conflict.versions, 1):
         yield Text(f"\n{at}  ") + version_line(version)
