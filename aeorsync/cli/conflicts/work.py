@@ -368,7 +368,7 @@ async def _content(
 ) -> tuple[str, bytes]:
     """Return a name for a version, and its bytes."""
     if word == "base":
-        return await _base(client, conflict)
+        return await _read_base_content(client, conflict)
     version = _chosen_version(conflict, word, where)
     at = conflict.versions.index(version) + 1
     shown = f"{at} ({format_time(version.updated_at)})"
@@ -383,7 +383,7 @@ async def _content(
     return shown, await client.read(conflict.path, version=version.id)
 
 
-async def _base(client: BaseClient, conflict: Conflict) -> tuple[str, bytes]:
+async def _read_base_content(client: BaseClient, conflict: Conflict) -> tuple[str, bytes]:
     """Return the content that all versions were edited from, if a snapshot or the node has it."""
     first = min(version.updated_at for version in conflict.versions)
     ids = {version.id for version in conflict.versions}
