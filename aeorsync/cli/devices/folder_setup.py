@@ -148,7 +148,7 @@ def start_syncing(
     else:
         can_succeed = is_held or code == Exit.NODE_UNREACHABLE
     if not (code in _PASS_COMPLETED or can_succeed):
-        raise _unfinished(folder, stays, code)
+        raise _not_in_sync_error(folder, stays, code)
     if (
         is_held and is_moved and stays in {ServiceManager.CRON, ServiceManager.NO}
     ):  # these end no process
@@ -161,7 +161,7 @@ def start_syncing(
         try:
             check.wait(stays)
         except KeyboardInterrupt:
-            raise _unfinished(folder, stays, Exit.INTERRUPTED) from None
+            raise _not_in_sync_error(folder, stays, Exit.INTERRUPTED) from None
     return stays
 
 
@@ -179,7 +179,7 @@ def without_service(local: Path) -> str:
     return f"No service was set up, so nothing keeps syncing {local}. To do that, run: {AGAIN}"
 
 
-def _unfinished(folder: SyncFolder, stays: ServiceManager, code: int) -> CommandError:
+def _not_in_sync_error(folder: SyncFolder, stays: ServiceManager, code: int) -> CommandError:
     text = f"{folder.local} is set up, but not in sync yet."
     if stays is ServiceManager.NO:
         return CommandError(f"{text} {without_service(folder.local)}", code)
