@@ -73,7 +73,7 @@ def install(service: Service, *, start: bool = True) -> ServiceManager:
     """Enable a service at boot and (re)start it now. Returns the service manager used."""
     command = command_of(service)
     for way, begin in (
-        (ServiceManager.SYSTEMD, _systemd),
+        (ServiceManager.SYSTEMD, _install_systemd),
         (ServiceManager.LAUNCHD, _launchd),
         (ServiceManager.CRON, _cron),
     ):
@@ -164,7 +164,7 @@ def command_of(service: Service) -> list[str]:
     return [*(["/usr/bin/env", *told] if told else []), *program, *service.arguments]
 
 
-def _systemd(service: Service, command: list[str], *, start: bool = True) -> bool:
+def _install_systemd(service: Service, command: list[str], *, start: bool = True) -> bool:
     file = _unit_file(service)
     if not _runs("systemctl", "--user", "daemon-reload"):
         return False
