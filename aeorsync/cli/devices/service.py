@@ -74,7 +74,7 @@ def install(service: Service, *, start: bool = True) -> ServiceManager:
     command = command_of(service)
     for way, begin in (
         (ServiceManager.SYSTEMD, _install_systemd),
-        (ServiceManager.LAUNCHD, _launchd),
+        (ServiceManager.LAUNCHD, _install_launchd),
         (ServiceManager.CRON, _cron),
     ):
         if begin(service, command, start=start):
@@ -237,7 +237,7 @@ def _in_unit(word: str) -> str:
     return '"' + plain.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-def _launchd(service: Service, command: list[str], *, start: bool = True) -> bool:
+def _install_launchd(service: Service, command: list[str], *, start: bool = True) -> bool:
     if sys.platform != "darwin":
         return False
     file = Path(f"~/Library/LaunchAgents/{service.name}.plist").expanduser()

@@ -33,7 +33,7 @@ def test_no_line_of_a_crontab_is_lost(
     program.write_text(f'#!/bin/sh\nif [ "$1" = -l ]; then {listing}; else {writing}; fi\n')
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(service, "_launchd", lambda *_, **__: False)
+    monkeypatch.setattr(service, "_install_launchd", lambda *_, **__: False)
     monkeypatch.setattr(service, "command_of", lambda _: ["/bin/sh", "-c", ":"])
     begun, popen = [], subprocess.Popen
 
@@ -102,15 +102,15 @@ def test_user_changes_to_a_launch_agent_are_kept(
         ["/my old/aeorsync", *SYNC_SERVICE.arguments],
         ["/new/aeorsync", *SYNC_SERVICE.arguments],
     )
-    assert service._launchd(SYNC_SERVICE, old)
+    assert service._install_launchd(SYNC_SERVICE, old)
     file = tmp_path / "Library/LaunchAgents/aeorsync-sync.plist"
     mine = plistlib.loads(file.read_bytes()) | {"EnvironmentVariables": {"A": "secret"}}
     mine["ProgramArguments"] += added
     file.write_bytes(plistlib.dumps(mine))
     file.chmod(0o600)
-    assert service._launchd(SYNC_SERVICE, new)
+    assert service._install_launchd(SYNC_SERVICE, new)
     assert plistlib.loads(file.read_bytes()) == mine | ({} if added else {"ProgramArguments": new})
     assert file.stat().st_mode & 0o777 == 0o600
     file.write_bytes(b"<plist><dict")
-    service._launchd(SYNC_SERVICE, new)
+    service._install_launchd(SYNC_SERVICE, new)
     assert file.read_bytes() == b"<plist><dict"
