@@ -75,7 +75,7 @@ def install(service: Service, *, start: bool = True) -> ServiceManager:
     for way, begin in (
         (ServiceManager.SYSTEMD, _install_systemd),
         (ServiceManager.LAUNCHD, _install_launchd),
-        (ServiceManager.CRON, _cron),
+        (ServiceManager.CRON, _install_cron),
     ):
         if begin(service, command, start=start):
             return way
@@ -277,7 +277,7 @@ def _change_agent(file: Path, command: list[str]) -> bool:
     return is_ours
 
 
-def _cron(_: Service, command: list[str], *, start: bool = True) -> bool:
+def _install_cron(_: Service, command: list[str], *, start: bool = True) -> bool:
     if shutil.which("crontab") is None:
         return False
     # In a crontab, a percent sign ends the command.
