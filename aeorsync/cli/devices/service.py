@@ -191,7 +191,7 @@ def _write_unit(file: Path, command: str) -> bool:
     is_new = not file.exists()
     unit = _template(file.name) if is_new else os.fsdecode(file.read_bytes())
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
-    if found is None or not (is_new or _choices(found[1]) == _choices(command)):
+    if found is None or not (is_new or _normalize_command(found[1]) == _normalize_command(command)):
         return False
     if is_new or found[1] != command:
         _write(file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :]))
@@ -220,7 +220,7 @@ def _write(file: Path, data: bytes) -> None:
     durable.write_once(file.resolve(), data, mode=mode)
 
 
-def _choices(command: str) -> str:
+def _normalize_command(command: str) -> str:
     """Return a command of a unit without what differs from one `install` to the next."""
     return _ADDRESS.sub("", _PROGRAM.sub("", command))
 
@@ -269,7 +269,7 @@ def _change_agent(file: Path, command: list[str]) -> bool:
     """Do for a LaunchAgent what `_write_unit` does for a unit."""
     try:
         agent = plistlib.loads(file.read_bytes())
-        is_ours = _choices(_line(agent["ProgramArguments"])) == _choices(_line(command))
+        is_ours = _normalize_command(_line(agent["ProgramArguments"])) == _normalize_command(_line(command))
     except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
         agent, is_ours = {}, False
     if is_ours and agent["ProgramArguments"] != command:
@@ -312,7 +312,7 @@ def _is_earlier_line(line: str, command: list[str]) -> bool:
 
     def plain(words: list[str]) -> tuple[list[str], str]:
         places = [word for word in words if word.startswith(("AEORSYNC_CONFIG=", "XDG_"))]
-        return places, _choices(_line(words))
+        return places, _normalize_command(_line(words))
 
     found = _CRON_LINE.fullmatch(line.replace("\\%", "%"))
     try:
