@@ -168,8 +168,8 @@ def _install_systemd(service: Service, command: list[str], *, start: bool = True
     file = _unit_file(service)
     if not _runs("systemctl", "--user", "daemon-reload"):
         return False
-    if not _write_unit(file, _line(command)) and start:
-        _say_kept(file, _line(command))
+    if not _write_unit(file, _unit_command_line(command)) and start:
+        _say_kept(file, _unit_command_line(command))
     update_restart_rules(service)
     steps = [("daemon-reload",), ("enable", str(file)), *[("restart", service.name)] * start]
     return all(_runs("systemctl", "--user", *words) for words in steps)
@@ -225,7 +225,7 @@ def _normalize_command(command: str) -> str:
     return _ADDRESS.sub("", _PROGRAM.sub("", command))
 
 
-def _line(command: list[str]) -> str:
+def _unit_command_line(command: list[str]) -> str:
     return " ".join(map(_in_unit, command))
 
 
@@ -269,7 +269,7 @@ def _change_agent(file: Path, command: list[str]) -> bool:
     """Do for a LaunchAgent what `_write_unit` does for a unit."""
     try:
         agent = plistlib.loads(file.read_bytes())
-        is_ours = _normalize_command(_line(agent["ProgramArguments"])) == _normalize_command(_line(command))
+        is_ours = _normalize_command(_unit_command_line(agent["ProgramArguments"])) == _normalize_command(_unit_command_line(command))
     except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
         agent, is_ours = {}, False
     if is_ours and agent["ProgramArguments"] != command:
@@ -312,7 +312,7 @@ def _is_earlier_line(line: str, command: list[str]) -> bool:
 
     def plain(words: list[str]) -> tuple[list[str], str]:
         places = [word for word in words if word.startswith(("AEORSYNC_CONFIG=", "XDG_"))]
-        return places, _normalize_command(_line(words))
+        return places, _normalize_command(_unit_command_line(words))
 
     found = _CRON_LINE.fullmatch(line.replace("\\%", "%"))
     try:
