@@ -89,7 +89,7 @@ def update_restart_rules(service: Service) -> None:
         old = os.fsdecode(file.read_bytes())
         if (new := _with_current_rules(old, file.name)) != old:
             _write(file, os.fsencode(new))
-            _runs("systemctl", "--user", "daemon-reload")
+            _command_succeeds("systemctl", "--user", "daemon-reload")
 
 
 def limits(stays: ServiceManager) -> str | None:
@@ -97,7 +97,7 @@ def limits(stays: ServiceManager) -> str | None:
 
     User services require a login session, unless systemd lingering is enabled.
     """
-    lingers = stays is ServiceManager.SYSTEMD and _runs("loginctl", "enable-linger")
+    lingers = stays is ServiceManager.SYSTEMD and _command_succeeds("loginctl", "enable-linger")
     if stays is not ServiceManager.NO and services.is_wsl():
         return _wsl_limit(stays)
     if stays is ServiceManager.SYSTEMD and not lingers:
@@ -166,13 +166,13 @@ def command_of(service: Service) -> list[str]:
 
 def _install_systemd(service: Service, command: list[str], *, start: bool = True) -> bool:
     file = _unit_file(service)
-    if not _runs("systemctl", "--user", "daemon-reload"):
+    if not _command_succeeds("systemctl", "--user", "daemon-reload"):
         return False
     if not _write_unit(file, _unit_command_line(command)) and start:
         _say_kept(file, _unit_command_line(command))
     update_restart_rules(service)
     steps = [("daemon-reload",), ("enable", str(file)), *[("restart", service.name)] * start]
-    return all(_runs("systemctl", "--user", *words) for words in steps)
+    return all(_command_succeeds("systemctl", "--user", *words) for words in steps)
 
 
 def _unit_file(service: Service) -> Path:
@@ -254,15 +254,15 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
     if not start:
         return True
     domain = f"gui/{os.getuid()}"
-    if not _runs("launchctl", "print", domain):  # as under ssh, while nobody is logged in
+    if not _command_succeeds("launchctl", "print", domain):  # as under ssh, while nobody is logged in
         return False
-    _runs("launchctl", "bootout", f"{domain}/{service.name}")  # it may run already
+    _command_succeeds("launchctl", "bootout", f"{domain}/{service.name}")  # it may run already
     # bootout returns before the process has ended, and bootstrap fails until then.
     for seconds in _BOOTSTRAP_PAUSES_S:
-        if _runs("launchctl", "bootstrap", domain, str(file)):
+        if _command_succeeds("launchctl", "bootstrap", domain, str(file)):
             return True
         asyncio.run(asyncio.sleep(seconds))
-    return _runs("launchctl", "bootstrap", domain, str(file))
+    return _command_succeeds("launchctl", "bootstrap", domain, str(file))
 
 
 def _change_agent(file: Path, command: list[str]) -> bool:
@@ -321,7 +321,7 @@ def _is_earlier_line(line: str, command: list[str]) -> bool:
         return False
 
 
-def _runs(*words: str) -> bool:
+def _command_succeeds(*words: str) -> bool:
     done = _run(*words)
     return done is not None and not done.returncode
 

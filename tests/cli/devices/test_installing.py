@@ -74,7 +74,7 @@ def test_user_changes_to_a_systemd_unit_are_kept(
     stays: bool,
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(service, "_runs", lambda *_: True)
+    monkeypatch.setattr(service, "_command_succeeds", lambda *_: True)
     monkeypatch.setattr(
         service, "command_of", lambda _: ["/new/aeorsync", *SYNC_SERVICE.arguments]
     )
@@ -97,7 +97,7 @@ def test_user_changes_to_a_launch_agent_are_kept(
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(service, "sys", SimpleNamespace(platform="darwin"))
-    monkeypatch.setattr(service, "_runs", lambda *_: True)
+    monkeypatch.setattr(service, "_command_succeeds", lambda *_: True)
     old, new = (
         ["/my old/aeorsync", *SYNC_SERVICE.arguments],
         ["/new/aeorsync", *SYNC_SERVICE.arguments],

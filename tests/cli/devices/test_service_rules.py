@@ -64,7 +64,7 @@ def test_systemd_always_restarts_after_a_transient_failure(name: str) -> None:
 def test_restart_rules_of_a_released_unit_are_updated_unless_customized(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_changed: bool
 ) -> None:
-    monkeypatch.setattr(service, "_runs", lambda *_: True)
+    monkeypatch.setattr(service, "_command_succeeds", lambda *_: True)
     unit = tmp_path / "systemd/user/aeorsync-sync.service"
     unit.parent.mkdir(parents=True)
     unit.write_text(RELEASED_UNIT.replace("32 33", "32 33 1") if is_changed else RELEASED_UNIT)
@@ -85,7 +85,7 @@ def test_launchctl_bootstrap_is_retried_after_bootout(
     monkeypatch.setattr(service, "_BOOTSTRAP_PAUSES_S", (0, 0, 0))
     monkeypatch.setattr(
         service,
-        "_runs",
+        "_command_succeeds",
         lambda program, verb, *_: (
             program == "launchctl" and (verb != "bootstrap" or results.pop(0))
         ),
