@@ -212,7 +212,7 @@ def run_with_client(
         ) as client:
             return await work(client)
 
-    with _explained(node):
+    with _translate_errors(node):
         try:
             return asyncio.run(working())
         except asyncio.CancelledError as error:
@@ -220,7 +220,7 @@ def run_with_client(
 
 
 @contextmanager
-def _explained(node: Target) -> Iterator[None]:
+def _translate_errors(node: Target) -> Iterator[None]:
     try:
         yield
     except (StartupError, CommandError, BrokenPipeError):

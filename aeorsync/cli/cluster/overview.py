@@ -60,7 +60,9 @@ def fetch_overview(node: Target) -> Reply:
         "node_id": status["node_id"],
         "name": status.get("name"),
         "cluster": status.get("cluster"),
-        "nodes": nodes(status, members, _placement_by_node(node, placement) if placement else None),
+        "nodes": nodes(
+            status, members, _placement_by_node(node, placement) if placement else None
+        ),
         "placement": placement,
         "shut_out": status.get("shut_out"),
         "lost_packs": status.get("lost_packs"),
@@ -168,7 +170,11 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
         for node in reply["nodes"]
         if node["reason"] and node["presence"] != "paused"
     ]
-    notes += [Text(f"{display_name(node)}: {text}") for node in found for text in _describe_pending_work(node)]
+    notes += [
+        Text(f"{display_name(node)}: {text}")
+        for node in found
+        for text in _describe_pending_work(node)
+    ]
     notes += [Text(text, "yellow") for text in _advice(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
     return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
@@ -239,7 +245,9 @@ def _name(folder: str) -> str:
 
 def _title(reply: Reply) -> str:
     is_in_step = all(node["presence"] in {THIS, "active"} for node in reply["nodes"])
-    is_in_step &= not any(lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"])
+    is_in_step &= not any(
+        lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
+    )
     is_in_step &= not (reply.get("unwritten") or reply.get("lost_packs"))
     state = ", all in sync" if is_in_step and len(reply["nodes"]) > 1 else ""
     return f"{count(len(reply['nodes']), 'node')}{state}"

@@ -191,7 +191,9 @@ def _write_unit(file: Path, command: str) -> bool:
     is_new = not file.exists()
     unit = _template(file.name) if is_new else os.fsdecode(file.read_bytes())
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
-    if found is None or not (is_new or _normalize_command(found[1]) == _normalize_command(command)):
+    if found is None or not (
+        is_new or _normalize_command(found[1]) == _normalize_command(command)
+    ):
         return False
     if is_new or found[1] != command:
         _write(file, os.fsencode(unit[: found.start(1)] + command + unit[found.end(1) :]))
@@ -254,7 +256,9 @@ def _install_launchd(service: Service, command: list[str], *, start: bool = True
     if not start:
         return True
     domain = f"gui/{os.getuid()}"
-    if not _command_succeeds("launchctl", "print", domain):  # as under ssh, while nobody is logged in
+    if not _command_succeeds(
+        "launchctl", "print", domain
+    ):  # as under ssh, while nobody is logged in
         return False
     _command_succeeds("launchctl", "bootout", f"{domain}/{service.name}")  # it may run already
     # bootout returns before the process has ended, and bootstrap fails until then.
@@ -269,7 +273,9 @@ def _change_agent(file: Path, command: list[str]) -> bool:
     """Do for a LaunchAgent what `_write_unit` does for a unit."""
     try:
         agent = plistlib.loads(file.read_bytes())
-        is_ours = _normalize_command(_unit_command_line(agent["ProgramArguments"])) == _normalize_command(_unit_command_line(command))
+        is_ours = _normalize_command(
+            _unit_command_line(agent["ProgramArguments"])
+        ) == _normalize_command(_unit_command_line(command))
     except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
         agent, is_ours = {}, False
     if is_ours and agent["ProgramArguments"] != command:
