@@ -70,7 +70,7 @@ class Guarantees:
         self.terms = terms
         self.positions = Positions(context.repository, self._is_receiving)
         self.vote = OwnVote(
-            context.repository, roster, self.positions, self._linked, self._wake_links
+            context.repository, roster, self.positions, self._linked_peer_ids, self._wake_links
         )
         self.writers = Writers(
             self.positions, Voters(own, frozenset(), {}), self.voters, self._wake
@@ -101,7 +101,7 @@ class Guarantees:
         if self._commits is not None:
             self._commits.publish(Committed(self._repository.head, ()))
 
-    def _linked(self) -> set[int]:
+    def _linked_peer_ids(self) -> set[int]:
         return {link.record.peer_id for link in self._links().values()}
 
     def _wake_links(self) -> None:
