@@ -81,7 +81,7 @@ class Voters(msgspec.Struct, frozen=True):
         """Return the distinct exclusions for the paths with these tree keys."""
         if not self.filtered and self.writable.is_everything and self.placement is None:
             return {NO_GAPS}
-        known = [(key, self._gaps(key)) for key in keys]
+        known = [(key, self._exclusions_for_key(key)) for key in keys]
         found = {gap for _, gap in known} or {self.unsure}
         return found.union(*(self._gaps_of_content(key, gap) for key, gap in known))
 
@@ -105,7 +105,7 @@ class Voters(msgspec.Struct, frozen=True):
             if is_enough(level, nodes, nodes, self.own)  # else it was refused there
         }
 
-    def _gaps(self, key: bytes) -> QuorumExclusions:
+    def _exclusions_for_key(self, key: bytes) -> QuorumExclusions:
         if is_wanted(self.writable.filter, key):
             return QuorumExclusions(self.without(key))
         # The peers should store the path, but never accept it from this node.
