@@ -211,7 +211,7 @@ class Positions:
         """
         before = self._known.get(node_id)
         filters = taken.sync_paths, taken.excludes
-        seq, age = self._seq(taken.cursor, mark) or 0, 0 if before is None else before.age
+        seq, age = self._seq_from_cursor(taken.cursor, mark) or 0, 0 if before is None else before.age
         if before is not None and (before.filters, before.mark) != (filters, mark):
             age = self.age = self.age + 1
         elif before is not None and before.run == run:
@@ -228,7 +228,7 @@ class Positions:
             direct_sources=frozenset(taken.hears),
         )
 
-    def _seq(self, text: str | None, mark: str) -> int | None:
+    def _seq_from_cursor(self, text: str | None, mark: str) -> int | None:
         """Return the change that a cursor names, 0 for none; None if this node has lost it."""
         cursor = None if text is None else parse_cursor(text, mark)
         if cursor is None or cursor.phase is not Phase.FEED:
@@ -237,7 +237,7 @@ class Positions:
 
     def is_ahead(self, taken: Taken, mark: str) -> bool:
         """Whether a peer acknowledged changes that this node lost by being restored."""
-        return self._seq(taken.cursor, mark) is None
+        return self._seq_from_cursor(taken.cursor, mark) is None
 
     def at(self, node_id: int) -> Position | None:
         """Return the position of a peer; None if it has not reported one."""
