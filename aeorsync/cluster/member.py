@@ -169,7 +169,7 @@ class Member:
         await self.absence.begin()
         supervisor = await self._stack.enter_async_context(Supervisor())
         await self.links.start(supervisor)
-        supervisor.start("vote", self.guarantees.vote.reconsider)
+        supervisor.start("vote", self.guarantees.vote.start_voting_if_ready)
         supervisor.start("role", partial(bridge.run, self.roles.tell))
         supervisor.start("source", self.source.run)
         supervisor.start("past trees", self.past.run)
@@ -190,7 +190,7 @@ class Member:
     async def remove_member(self, node_id: int, by: Intent) -> Membership:
         """Remove a node permanently, and stop waiting for it before this node may vote."""
         removed = await self.roster.remove(node_id, by)
-        await self.guarantees.vote.reconsider()
+        await self.guarantees.vote.start_voting_if_ready()
         return removed
 
     async def write_refusal(self) -> str | None:

@@ -198,7 +198,7 @@ class Guarantees:
         if self.positions.is_ahead(taken, scope.mark):
             await self.vote.suspend()
         self.positions.record_acknowledgement(node_id, run, taken, scope.mark)
-        await self.vote.reconsider()
+        await self.vote.start_voting_if_ready()
         if self.writers.is_awaited:
             await self.writers.release()
 

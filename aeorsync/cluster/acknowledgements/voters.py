@@ -352,7 +352,7 @@ class OwnVote:
         """Record a complete pull from a peer."""
         if not await self.is_voting():
             self._pulled_from.add(node_id)
-            await self.reconsider()
+            await self.start_voting_if_ready()
 
     async def _others(self) -> set[int]:
         """Return the members that this node will eventually be able to pull from.
@@ -364,7 +364,7 @@ class OwnVote:
         present, own = await self._roster.present(), self._roster.node_id
         return {node for node in present - {own} if node in linked or {node, own} <= meshed}
 
-    async def reconsider(self) -> None:
+    async def start_voting_if_ready(self) -> None:
         """Start voting if this node has pulled completely from enough voters."""
         if await self.is_voting():
             return

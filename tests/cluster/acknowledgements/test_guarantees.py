@@ -274,7 +274,7 @@ async def test_nodes_whose_only_voter_was_removed_vote_after_syncing_with_all(
     await cluster.begin(size)
     vote = await cluster.joining(2)
     await cluster.tell(2, votes=False)
-    await vote.reconsider()
+    await vote.start_voting_if_ready()
     assert not await vote.is_voting()
     await vote.record_complete_pull(2)
     assert await vote.is_voting() is (size == 2)  # node 3 may be an unreachable voter
