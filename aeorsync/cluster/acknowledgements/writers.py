@@ -187,7 +187,7 @@ class Writers:
         except TimeoutError:
             self.voters = await self._count()
             if not self._has_enough(writer):
-                raise self._unconfirmed(writer, timeout_s) from None
+                raise self._make_unconfirmed_error(writer, timeout_s) from None
         return self._holders(writer)
 
     async def release(self) -> None:
@@ -215,7 +215,7 @@ class Writers:
         held = [self._positions.holders(writer.seq, writer.age, gap) for gap in writer.gaps]
         return (frozenset.intersection(*held) | self.voters.here) & self.voters.members
 
-    def _unconfirmed(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
+    def _make_unconfirmed_error(self, writer: WaitingWriter, timeout_s: float) -> UnconfirmedError:
         holders, voters = self._holders(writer), self.voters.members
         error = UnconfirmedError(
             f"written, but after {timeout_s:g} s only {len(holders)} of {_nodes(len(voters))} "
