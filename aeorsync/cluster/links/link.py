@@ -80,7 +80,7 @@ class Link:
         self.worked = asyncio.Event()
         self.worked.set()
         self.context = context
-        self.throttle = Throttle(self._bandwidth * 1000)
+        self.throttle = Throttle(self._bandwidth_limit * 1000)
         self._claim = claim
         self._book = LinkStore(context.repository)
         self._ahead: str | None = None
@@ -100,7 +100,7 @@ class Link:
         return self.record.compression or self.context.defaults.compression
 
     @property
-    def _bandwidth(self) -> int:
+    def _bandwidth_limit(self) -> int:
         own = self.record.bandwidth_limit
         return self.context.defaults.bandwidth_limit if own is None else own
 
@@ -114,7 +114,7 @@ class Link:
             reason=state.reason or (ON_REQUEST if is_waiting else None),
             auto_sync=auto_sync,
             compression=self.compression,
-            bandwidth_limit=self._bandwidth,
+            bandwidth_limit=self._bandwidth_limit,
             inherited=tuple(name for name in _INHERITED if getattr(self.record, name) is None),
             last_push_at=self.pusher.pushed_at,
             push_error=self.pusher.error,
@@ -161,7 +161,7 @@ class Link:
             await bridge.run(self._book.save, record)
             self.record = record
             self._ahead = None
-            self.throttle.change(self._bandwidth * 1000)
+            self.throttle.change(self._bandwidth_limit * 1000)
         if self.context.roster is not None:
             self.context.roster.notify_changed()
 
