@@ -146,7 +146,7 @@ class Mesh:
         if own.topology is not Topology.MESH:
             return PAUSE_S if own.topology is Topology.JOINING else IDLE_S
         greeted, self._greeted = self._greeted, set()
-        await self._rejoin(greeted)
+        await self._allow_relinking(greeted)
         wanted = await self._roster.linkable(
             node_id
             for node_id in members.keys() & facts.keys()
@@ -200,7 +200,7 @@ class Mesh:
                 facts.update_own(limited=tuple(one for one in facts.own.limited if one != node_id))
                 await self._links.forget(node_id)
 
-    async def _rejoin(self, greeted: set[int]) -> None:
+    async def _allow_relinking(self, greeted: set[int]) -> None:
         """Allow links again to the nodes that had removed theirs, and now have one."""
         parted = await bridge.run(self._roster.parted.all)
         for node_id in greeted:
