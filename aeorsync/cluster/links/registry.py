@@ -236,7 +236,7 @@ class LinkRegistry:
             link.versionless is not None and was not in await self._roster.members()
         )
 
-    async def _seek(self, record: LinkRecord) -> str | None:
+    async def _find_peer_address(self, record: LinkRecord) -> str | None:
         """Return the address at which the node of a link answers; see `PeerDiscovery.find`."""
         others = [link for link in self.all.values() if link.record.id != record.id]
         vacant = [one for link in others for one in link.record.others[:1]]
@@ -352,7 +352,7 @@ class LinkRegistry:
 
     def _run(self, link: Link) -> None:
         if self._supervisor is not None and link.record.enabled:
-            run = partial(keep_connected, link, self._seek, self._versionless)
+            run = partial(keep_connected, link, self._find_peer_address, self._versionless)
             self._supervisor.start(_task_name(link), run)
 
     async def _stop(self, link: Link) -> None:
