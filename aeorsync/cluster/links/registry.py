@@ -104,7 +104,7 @@ class LinkRegistry:
                     self._make(record)
             for link in self.all.values():
                 self._run(link)
-            supervisor.start("addresses", self._follow)
+            supervisor.start("addresses", self._follow_address_changes)
 
     def halt(self) -> None:
         """Start no more links; the owner of the supervisor stops the running ones."""
@@ -218,7 +218,7 @@ class LinkRegistry:
     async def claim(self, link: Link, node_id: int) -> None:
         """Check that the node that responds at a link's address is valid for that link.
 
-        After a ConflictError, the task `_follow` moves the links to their nodes' new addresses.
+        After a ConflictError, the task `_follow_address_changes` moves the links to their nodes' new addresses.
         """
         if not await self._accepts_node(link, node_id):
             self._met[link.record.address] = node_id
@@ -253,7 +253,7 @@ class LinkRegistry:
         who = "" if link is None or not link.record.label else f" ({link.record.label})"
         return f"node {node_id}{who} answers at {address} now"
 
-    async def _follow(self) -> None:
+    async def _follow_address_changes(self) -> None:
         """Move links to the addresses where `claim` found their nodes; runs until cancelled."""
         while True:
             await self._has_met.wait()
