@@ -192,7 +192,7 @@ class NodeSession:
                 self._listen(),
                 self._relay(),
                 link.pull(self._pull, self._pull_records),
-                self._calibrate(),
+                self._probe_clock_loop(),
                 self._greet(),
                 link.pusher.run(self._push_context),
                 link.repairs.run(self._pull_context),
@@ -248,7 +248,7 @@ class NodeSession:
         self._link.status.clock = self._clock.estimate
         return unsettled_reason(self._clock.estimate)
 
-    async def _calibrate(self) -> None:
+    async def _probe_clock_loop(self) -> None:
         missed = 0
         while True:
             await self._beat.wait()
