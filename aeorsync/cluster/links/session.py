@@ -193,7 +193,7 @@ class NodeSession:
                 self._relay(),
                 link.pull(self._pull, self._pull_records),
                 self._probe_clock_loop(),
-                self._greet(),
+                self._announce_online(),
                 link.pusher.run(self._push_context),
                 link.repairs.run(self._pull_context),
                 self._notes.run(self._remote),
@@ -328,7 +328,7 @@ class NodeSession:
         head = self._context.repository.head
         return (head.root.hex(), head.graves.hex()) == (told.root_hash, told.graves_hash)
 
-    async def _greet(self) -> None:
+    async def _announce_online(self) -> None:
         """Notify the peer that this node is online, because the peer may be backing off.
 
         After a failure, wait for a successful cycle first: the peer's attempt would fail as well.
