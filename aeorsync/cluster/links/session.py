@@ -291,7 +291,7 @@ class NodeSession:
                     continue
                 if isinstance(event, RootMoved):
                     if event.awaited:
-                        self._notes.hurry()
+                        self._notes.expedite_ack()
                     elif event.via and context.direct_sources().issuperset(event.via):
                         self._relayed = event
                         self._has_relayed.set()
@@ -454,7 +454,7 @@ class CycleReporter:
         self._waiting.append(cycle)
         self._has_some.set()
 
-    def hurry(self) -> None:
+    def expedite_ack(self) -> None:
         """Send the acknowledgement immediately after the next cycle."""
         self._is_awaited = True
 
