@@ -166,7 +166,7 @@ class AeordbPeers:
         link.step(LinkEvent.CONNECTED, "looking how it is")
         return AeordbSession(link, peer, self._book)
 
-    async def doubt(self) -> None:
+    async def note_missing_chunks(self) -> None:
         """Record that an AeorDB node did not get all chunks that it requested."""
         await bridge.run(self._book.doubt)
 

@@ -252,7 +252,7 @@ async def _stream_json(
                 separator = b","
                 sent += len(encoded)
     if sent < len(pairs) and caller.is_peer:
-        await node.member.versionless.doubt()
+        await node.member.versionless.note_missing_chunks()
     yield b"]}"
 
 
