@@ -82,7 +82,7 @@ class Roster:
         self._moved = asyncio.Event()
         self.twins = DuplicateNodes(self._loop.time)
         repository.follow(self._count, MEMBERS)
-        repository.follow(self._notice, MEMBERS, NODES, REVOCATIONS, ROLES)
+        repository.follow(self._on_members_changed, MEMBERS, NODES, REVOCATIONS, ROLES)
 
     def introduce(self, remote: PeerClient, at: str | None) -> PeerClient:
         """Make all requests of ``remote`` identify this node, and return ``remote``.
@@ -193,7 +193,7 @@ class Roster:
     def _count(self, _: list[Change]) -> None:
         self._age += 1
 
-    def _notice(self, _: list[Change]) -> None:
+    def _on_members_changed(self, _: list[Change]) -> None:
         # If the event loop is closed, no task waits for this.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._moved.set)
