@@ -93,12 +93,12 @@ def find_local_path(text: str) -> LocalPath | None:
     if not found:
         return None
     local, note = found[0].local, found[0].note
-    original = _original(found[0].inside.as_posix(), note) if looks_like_copy(local.name) else None
+    original = _conflict_original_path(found[0].inside.as_posix(), note) if looks_like_copy(local.name) else None
     path = found[0].path if original is None else f"{note.path.rstrip('/')}/{original}"
     return LocalPath(local, note, path, is_copy=original is not None)
 
 
-def _original(inside: str, note: StatusRecord) -> str | None:
+def _conflict_original_path(inside: str, note: StatusRecord) -> str | None:
     """Return the path that a conflict copy belongs to, by the status note or by its name."""
     for conflict in note.conflicts:
         if inside in conflict.copies:
