@@ -140,7 +140,7 @@ class Writers:
             asked, present = voters.members - gap.absent, reachable - gap.unsure
             if not is_enough(level, present, asked, voters.own):
                 others = len(present & asked - {voters.own})
-                there = f"only {_others(others)}" if others else "no other node"
+                there = f"only {_format_other_nodes(others)}" if others else "no other node"
                 raise QuorumError(
                     f"{_needed(level, len(asked))} must hold this write, but {there} can be "
                     "reached; nothing was changed: try again when more nodes are online, or "
@@ -234,17 +234,17 @@ def _nodes(count: int) -> str:
     return "1 node" if count == 1 else f"{count} nodes"
 
 
-def _others(count: int) -> str:
+def _format_other_nodes(count: int) -> str:
     return "1 other node" if count == 1 else f"{count} other nodes"
 
 
 def _wanted(level: Level) -> str:
     if isinstance(level, int):
-        return _others(level)
+        return _format_other_nodes(level)
     return "all" if level == "strong" else "a majority"
 
 
 def _needed(level: Level, voters: int) -> str:
     if isinstance(level, int):
-        return _others(level)
+        return _format_other_nodes(level)
     return f"{count_needed(level, voters)} of {_nodes(voters)}"
