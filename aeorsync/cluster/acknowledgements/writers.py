@@ -219,7 +219,7 @@ class Writers:
         holders, voters = self._holders(writer), self.voters.members
         error = UnconfirmedError(
             f"written, but after {timeout_s:g} s only {len(holders)} of {_nodes(len(voters))} "
-            f"hold it, not {_wanted(writer.level)}; the write is kept and replicates "
+            f"hold it, not {_format_level(writer.level)}; the write is kept and replicates "
             "automatically: repeat the request to wait for the other nodes"
         )
         error.details |= {
@@ -238,7 +238,7 @@ def _format_other_nodes(count: int) -> str:
     return "1 other node" if count == 1 else f"{count} other nodes"
 
 
-def _wanted(level: Level) -> str:
+def _format_level(level: Level) -> str:
     if isinstance(level, int):
         return _format_other_nodes(level)
     return "all" if level == "strong" else "a majority"
