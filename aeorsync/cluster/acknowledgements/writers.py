@@ -142,7 +142,7 @@ class Writers:
                 others = len(present & asked - {voters.own})
                 there = f"only {_format_other_nodes(others)}" if others else "no other node"
                 raise QuorumError(
-                    f"{_needed(level, len(asked))} must hold this write, but {there} can be "
+                    f"{_format_needed_nodes(level, len(asked))} must hold this write, but {there} can be "
                     "reached; nothing was changed: try again when more nodes are online, or "
                     "request a lower consistency level"
                 )
@@ -244,7 +244,7 @@ def _format_level(level: Level) -> str:
     return "all" if level == "strong" else "a majority"
 
 
-def _needed(level: Level, voters: int) -> str:
+def _format_needed_nodes(level: Level, voters: int) -> str:
     if isinstance(level, int):
         return _format_other_nodes(level)
     return f"{count_needed(level, voters)} of {_nodes(voters)}"
