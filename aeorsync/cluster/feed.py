@@ -213,11 +213,11 @@ def walk(
     if cursor.phase == Phase.FEED:
         steps = _read_feed(repository, view, cursor, reader_filter)
     else:
-        steps = _list(view, cursor, reader_filter)
+        steps = _iter_listing_steps(view, cursor, reader_filter)
     return filterfalse(reader_filter.names_hidden_path, steps)
 
 
-def _list(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
+def _iter_listing_steps(view: View, cursor: Cursor, reader_filter: ReaderFilter) -> Iterator[Step]:
     scanned, kept_back = 0, False
     for phase in (Phase.LIVE, Phase.GRAVES):
         if phase < cursor.phase or (
