@@ -299,12 +299,12 @@ class RepairLoop:
             elif not (request.is_routine and current.link.is_filtered):
                 await self._serve(request, current)
 
-    def _take(self) -> "_Request":
-        request = _Request(self._has_mismatch, self._peer_asks, self._waiters.take())
+    def _take(self) -> "_RepairRequest":
+        request = _RepairRequest(self._has_mismatch, self._peer_asks, self._waiters.take())
         self._has_mismatch = self._peer_asks = False
         return request
 
-    async def _serve(self, request: "_Request", peer: PeerContext) -> None:
+    async def _serve(self, request: "_RepairRequest", peer: PeerContext) -> None:
         """Run one repair; if it fails, its reasons are kept for the next run."""
         is_gentle = not request.waiters
         # A repair that the peer requested must not request one in return. Two nodes that cannot
@@ -404,7 +404,7 @@ class Waiters(Generic[R]):
 
 
 @dataclass(frozen=True, slots=True)
-class _Request:
+class _RepairRequest:
     """The reasons for one repair."""
 
     has_mismatch: bool
