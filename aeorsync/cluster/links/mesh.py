@@ -51,7 +51,7 @@ _log = get_logger(__name__)
 
 
 @dataclass(slots=True)
-class _Search:
+class _MemberSearch:
     """The search for a member without a link."""
 
     due_at: float  # in seconds of the event loop
@@ -73,7 +73,7 @@ class Mesh:
         self._links = links
         self._roster = roster
         self._leaving = leaving
-        self._searches: dict[int, _Search] = {}
+        self._searches: dict[int, _MemberSearch] = {}
         self._greeted: set[int] = set()
         self._revoked: set[int] = set()
         self._alone_since: float | None = None
@@ -217,7 +217,7 @@ class Mesh:
             self._searches.pop(node_id, None)
         self._searches = {
             node_id: self._searches.get(node_id)
-            or _Search(now if node_id in greeted else now + spread)
+            or _MemberSearch(now if node_id in greeted else now + spread)
             for node_id in wanted
         }
         due = sorted(wanted, key=lambda node_id: self._searches[node_id].due_at)
