@@ -177,7 +177,7 @@ class LinkRegistry:
             if link is None:
                 return await self._add(address, changes, node_id)
             if node_id is not None:
-                changes = {**changes, "node_id": node_id, **_moved(link.record, address)}
+                changes = {**changes, "node_id": node_id, **_safe_address_changes(link.record, address)}
             return await self._apply_link_changes(link, changes)
 
     async def mesh(self, address: str, node_id: int) -> None:
@@ -279,7 +279,7 @@ class LinkRegistry:
             known = self.by_node_id(node_id)
             if known is not None:
                 if unanswered or not known.is_active:
-                    settings |= _moved(known.record, address)
+                    settings |= _safe_address_changes(known.record, address)
                 await self._apply_link_changes(known, settings)
             elif node_id in await self._roster.linkable(await self._roster.present()):
                 await self._add(address, settings, node_id)
@@ -360,7 +360,7 @@ class LinkRegistry:
             await self._supervisor.stop(_task_name(link))
 
 
-def _moved(link: LinkRecord, address: str) -> dict[str, object]:
+def _safe_address_changes(link: LinkRecord, address: str) -> dict[str, object]:
     """Return the field changes for a new address; none for a downgrade from ``https``."""
     return {} if is_weaker(address, link.address) else link.address_changes(address)
 
