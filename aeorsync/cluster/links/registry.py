@@ -456,14 +456,14 @@ class PeerDiscovery:
         """Return the addresses at which active peers reach a node."""
         helpers = self._helpers()
         try:
-            found = await asyncio.gather(*(_ask(one, node_id) for one in helpers[:_MAX_HELPERS]))
+            found = await asyncio.gather(*(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_HELPERS]))
         finally:
             for helper in helpers:
                 await helper.close()
         return [address for address in found if address is not None]
 
 
-async def _ask(helper: PeerClient, node_id: int) -> str | None:
+async def _ask_peer_for_address(helper: PeerClient, node_id: int) -> str | None:
     """Return the address at which a peer reaches a node, as seen from this machine; or None."""
     try:
         answer = await helper.connection.call(
