@@ -406,7 +406,7 @@ class Member:
         """
         return [
             link.remote
-            for link in sorted(active_nodes(self.links.all.values()), key=_distance)
+            for link in sorted(active_nodes(self.links.all.values()), key=_latency_sort_key)
             if link.remote is not None
             and not (is_whole and self.rights.for_incoming(link.record).is_filtered)
         ]
@@ -417,6 +417,6 @@ class Member:
             raise ConflictError(f"{address} is this node itself; nothing was changed")
 
 
-def _distance(link: Link) -> tuple[bool, float]:
+def _latency_sort_key(link: Link) -> tuple[bool, float]:
     """Return a sort key by round-trip time, with peers that may be offline last."""
     return link.presence.state is not Presence.ACTIVE, link.status.clock.round_trip_ms
