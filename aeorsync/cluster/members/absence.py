@@ -368,7 +368,7 @@ class Absence:
         items = list(entries.items())
         count = 0
         for at in range(0, len(items), _BATCH):
-            operation = partial(_delete, items[at : at + _BATCH])
+            operation = partial(_delete_unchanged_entries, items[at : at + _BATCH])
             count += self._repository.commit(operation, Intent(author)).result()
         return count
 
@@ -398,7 +398,7 @@ def _keep(items: Sequence[tuple[bytes, Vector]], draft: Draft) -> None:
                 draft.write(from_key(key), state_of(version), context, again=version)
 
 
-def _delete(items: Sequence[tuple[bytes, tuple[Dot, ...]]], draft: Draft) -> int:
+def _delete_unchanged_entries(items: Sequence[tuple[bytes, tuple[Dot, ...]]], draft: Draft) -> int:
     count = 0
     for key, dots in items:
         entry = draft.entry(key)
