@@ -475,7 +475,7 @@ async def _compare_once(
     head = repository.head
     if (head.root, head.graves) == _roots(header):
         return MissedDeletions(is_reliable=not header.away)
-    known = await _knowledge(remote, _roots(header))
+    known = await _fetch_peer_knowledge(remote, _roots(header))
     if known is None:
         return MissedDeletions(is_reliable=False)
     header = (await remote.nodes([])).header
@@ -491,7 +491,7 @@ async def _compare_once(
     return found
 
 
-async def _knowledge(remote: PeerClient, roots: tuple[bytes, bytes]) -> Knowledge | None:
+async def _fetch_peer_knowledge(remote: PeerClient, roots: tuple[bytes, bytes]) -> Knowledge | None:
     """Return the peer's knowledge vector; None if it is too long to be sent."""
     # The peer sends no entries to a node that claims to have the same trees.
     page = await remote.diff(None, None, None, knowledge=True, held=roots)
