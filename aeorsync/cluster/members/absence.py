@@ -484,10 +484,10 @@ async def _compare_once(
     is_sure = not header.away and (apart or is_within(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
     judge = partial(decide_outcome, apart=apart)
-    await _descend(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
+    await _diff_tree_with_peer(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
     if found.entries or apart:
         take = partial(_add_deleted, found, known, judge)
-        await _descend(repository, remote, graves, take, which=1)
+        await _diff_tree_with_peer(repository, remote, graves, take, which=1)
     return found
 
 
@@ -554,7 +554,7 @@ def _dots(entry: Entry) -> tuple[Dot, ...]:
     return tuple(version.dot for version in entry.versions)
 
 
-async def _descend(
+async def _diff_tree_with_peer(
     repository: Repository,
     remote: PeerClient,
     root: bytes,
