@@ -164,7 +164,7 @@ class TombstonePolls:
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
             here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
-        return bytes(_compared(here.get(path), entry) for path, entry in question.tombstones)
+        return bytes(_compare_with_tombstone(here.get(path), entry) for path, entry in question.tombstones)
 
     def advance(
         self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]
@@ -259,7 +259,7 @@ def can_poll(
     return all(node in answers and answers[node].sources & knowing for node in unheard)
 
 
-def _compared(here: bytes | None, tombstone: bytes) -> PathState:
+def _compare_with_tombstone(here: bytes | None, tombstone: bytes) -> PathState:
     if here is None:
         return PathState.NOTHING
     return PathState.THE_TOMBSTONE if here == tombstone else PathState.SOMETHING_ELSE
