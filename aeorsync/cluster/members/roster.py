@@ -200,7 +200,7 @@ class Roster:
 
 
 @dataclass(slots=True)
-class _Node:
+class _NodeRuns:
     """The runs of one node."""
 
     run: int  # the accepted one
@@ -236,12 +236,12 @@ class DuplicateNodes:
     def __init__(self, now: Callable[[], float]) -> None:
         """``now`` returns the seconds of a monotonic clock."""
         self._now = now
-        self._nodes: dict[int, _Node] = {}
+        self._nodes: dict[int, _NodeRuns] = {}
 
     def record_request(self, node_id: int, run: int) -> None:
         """Record that a run of a node sent a request; TwinError if the run is a copy."""
         now = self._now()
-        node = self._nodes.setdefault(node_id, _Node(run, now, now))
+        node = self._nodes.setdefault(node_id, _NodeRuns(run, now, now))
         if run in node.copies and now - node.heard > SILENT_S:
             node.copies.remove(run)
         if run in node.copies:
