@@ -73,7 +73,7 @@ async def run_cycles(
 
     ``force_activate`` first activates the links that are not active, even if clocks are off.
     """
-    eligible = [link for link in links if _allows(link, is_push=is_push)]
+    eligible = [link for link in links if _direction_allows(link, is_push=is_push)]
     inactive = [link for link in eligible if not link.is_active]
     forced = [link for link in inactive if force_activate and link.record.enabled]
     for link in forced:
@@ -92,7 +92,7 @@ async def run_cycles(
     )
 
 
-def _allows(link: Link, *, is_push: bool) -> bool:
+def _direction_allows(link: Link, *, is_push: bool) -> bool:
     """Return whether the direction of a link allows a push, or a pull."""
     return link.record.pushes if is_push else link.record.pulls
 
@@ -100,7 +100,7 @@ def _allows(link: Link, *, is_push: bool) -> bool:
 def _skipped(link: Link, *, is_push: bool) -> PeerSkipped:
     state = link.peer_state()
     reason = state.reason or "not active"
-    if not _allows(link, is_push=is_push):
+    if not _direction_allows(link, is_push=is_push):
         word = "pushed" if is_push else "pulled"
         reason = f"nothing is {word}: its direction is {link.record.direction.value}"
     return PeerSkipped(state.node_id, state.state, reason)
