@@ -87,7 +87,7 @@ async def run_cycles(
         peers_failed=len(results) - good,
         peers_skipped=len(skipped),
         results=tuple(results),
-        skipped=tuple(_skipped(link, is_push=is_push) for link in skipped),
+        skipped=tuple(_make_skipped_result(link, is_push=is_push) for link in skipped),
         forced_active=tuple(link.record.peer_id for link in forced if link.is_active),
     )
 
@@ -97,7 +97,7 @@ def _direction_allows(link: Link, *, is_push: bool) -> bool:
     return link.record.pushes if is_push else link.record.pulls
 
 
-def _skipped(link: Link, *, is_push: bool) -> PeerSkipped:
+def _make_skipped_result(link: Link, *, is_push: bool) -> PeerSkipped:
     state = link.peer_state()
     reason = state.reason or "not active"
     if not _direction_allows(link, is_push=is_push):
