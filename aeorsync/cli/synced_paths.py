@@ -93,7 +93,11 @@ def find_local_path(text: str) -> LocalPath | None:
     if not found:
         return None
     local, note = found[0].local, found[0].note
-    original = _conflict_original_path(found[0].inside.as_posix(), note) if looks_like_copy(local.name) else None
+    original = (
+        _conflict_original_path(found[0].inside.as_posix(), note)
+        if looks_like_copy(local.name)
+        else None
+    )
     path = found[0].path if original is None else f"{note.path.rstrip('/')}/{original}"
     return LocalPath(local, note, path, is_copy=original is not None)
 

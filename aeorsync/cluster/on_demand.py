@@ -79,7 +79,7 @@ async def run_cycles(
     for link in forced:
         link.force()
     asked = [link for link in eligible if link.is_active or link in forced]
-    results = await asyncio.gather(*(_cycle(link, is_push=is_push) for link in asked))
+    results = await asyncio.gather(*(_run_sync_cycle(link, is_push=is_push) for link in asked))
     skipped = [link for link in links if link not in asked]
     good = sum(result.ok for result in results)
     return TriggerReport(
@@ -106,7 +106,7 @@ def _make_skipped_result(link: Link, *, is_push: bool) -> PeerSkipped:
     return PeerSkipped(state.node_id, state.state, reason)
 
 
-async def _cycle(link: Link, *, is_push: bool) -> PeerResult:
+async def _run_sync_cycle(link: Link, *, is_push: bool) -> PeerResult:
     node_id = link.record.peer_id
     if is_push and link.versionless is not None:
         text = "nothing can be pushed to an AeorDB node: it pulls"

@@ -211,7 +211,10 @@ class Positions:
         """
         before = self._known.get(node_id)
         filters = taken.sync_paths, taken.excludes
-        seq, age = self._seq_from_cursor(taken.cursor, mark) or 0, 0 if before is None else before.age
+        seq, age = (
+            self._seq_from_cursor(taken.cursor, mark) or 0,
+            0 if before is None else before.age,
+        )
         if before is not None and (before.filters, before.mark) != (filters, mark):
             age = self.age = self.age + 1
         elif before is not None and before.run == run:

@@ -177,7 +177,11 @@ class LinkRegistry:
             if link is None:
                 return await self._add(address, changes, node_id)
             if node_id is not None:
-                changes = {**changes, "node_id": node_id, **_safe_address_changes(link.record, address)}
+                changes = {
+                    **changes,
+                    "node_id": node_id,
+                    **_safe_address_changes(link.record, address),
+                }
             return await self._apply_link_changes(link, changes)
 
     async def mesh(self, address: str, node_id: int) -> None:
@@ -218,7 +222,8 @@ class LinkRegistry:
     async def claim(self, link: Link, node_id: int) -> None:
         """Check that the node that responds at a link's address is valid for that link.
 
-        After a ConflictError, the task `_follow_address_changes` moves the links to their nodes' new addresses.
+        After a ConflictError, the task `_follow_address_changes` moves the links to their nodes'
+        new addresses.
         """
         if not await self._accepts_node(link, node_id):
             self._met[link.record.address] = node_id
@@ -456,7 +461,9 @@ class PeerDiscovery:
         """Return the addresses at which active peers reach a node."""
         helpers = self._helpers()
         try:
-            found = await asyncio.gather(*(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_HELPERS]))
+            found = await asyncio.gather(
+                *(_ask_peer_for_address(one, node_id) for one in helpers[:_MAX_HELPERS])
+            )
         finally:
             for helper in helpers:
                 await helper.close()

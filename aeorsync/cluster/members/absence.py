@@ -484,14 +484,18 @@ async def _compare_once(
     is_sure = not header.away and (apart or is_within(ours, known))
     found = MissedDeletions(is_reliable=is_sure)
     judge = partial(decide_outcome, apart=apart)
-    await _diff_tree_with_peer(repository, remote, lives, partial(_add, found, known, ours, judge), which=0)
+    await _diff_tree_with_peer(
+        repository, remote, lives, partial(_add, found, known, ours, judge), which=0
+    )
     if found.entries or apart:
         take = partial(_add_deleted, found, known, judge)
         await _diff_tree_with_peer(repository, remote, graves, take, which=1)
     return found
 
 
-async def _fetch_peer_knowledge(remote: PeerClient, roots: tuple[bytes, bytes]) -> Knowledge | None:
+async def _fetch_peer_knowledge(
+    remote: PeerClient, roots: tuple[bytes, bytes]
+) -> Knowledge | None:
     """Return the peer's knowledge vector; None if it is too long to be sent."""
     # The peer sends no entries to a node that claims to have the same trees.
     page = await remote.diff(None, None, None, knowledge=True, held=roots)

@@ -164,7 +164,9 @@ class TombstonePolls:
         with self._repository.view() as view:
             entries = chain(view.walk(system=True), view.tombstones(system=True))
             here = {path: _hash(data) for key, data in entries if (path := _hash(key)) in paths}
-        return bytes(_compare_with_tombstone(here.get(path), entry) for path, entry in question.tombstones)
+        return bytes(
+            _compare_with_tombstone(here.get(path), entry) for path, entry in question.tombstones
+        )
 
     def advance(
         self, unheard: Sequence[UnacknowledgedTombstone], members: frozenset[int]
