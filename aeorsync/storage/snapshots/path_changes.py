@@ -60,7 +60,7 @@ class PastReader:
         """Return a path's changes before the cutoff time, given its key and entry."""
         rows = self._rows(key)
         sight = visible_versions(entry)
-        sides = [] if sight.winner.kind == Kind.DIRECTORY else self._sides(key)
+        sides = [] if sight.winner.kind == Kind.DIRECTORY else self._read_conflict_sides(key)
         is_plain = not sides and len(entry.versions) == 1 and sight.is_live
         may_stop = is_plain and self._arrived_in_order(key, sight.winner, rows)
         replaced, skipped = self._replaced(key, rows, may_stop=may_stop)
@@ -96,7 +96,7 @@ class PastReader:
         start = len(prefix)
         return [(name, data) for place, data in rows if 0 not in (name := place[start:])]
 
-    def _sides(self, key: bytes) -> list[PastVersion]:
+    def _read_conflict_sides(self, key: bytes) -> list[PastVersion]:
         """Return the sides of the resolved conflicts of a path."""
         prefix = SETTLED + key + b"\0"
         if not (self._records.first(prefix) or b"").startswith(prefix):
