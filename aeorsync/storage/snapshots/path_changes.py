@@ -63,7 +63,7 @@ class PastReader:
         sides = [] if sight.winner.kind == Kind.DIRECTORY else self._read_conflict_sides(key)
         is_plain = not sides and len(entry.versions) == 1 and sight.is_live
         may_stop = is_plain and self._arrived_in_order(key, sight.winner, rows)
-        replaced, skipped = self._replaced(key, rows, may_stop=may_stop)
+        replaced, skipped = self._read_replaced_versions(key, rows, may_stop=may_stop)
         # Versions after the first one past the cutoff do not affect the earlier changes.
         versions = (
             replaced if skipped else [*replaced, *self._present(key, entry, replaced), *sides]
@@ -114,7 +114,7 @@ class PastReader:
         late_dots = (present.dot, *map(dot_in_name, late))
         return not any(dot and self._arrivals.find(key, dot) for dot in late_dots)
 
-    def _replaced(
+    def _read_replaced_versions(
         self, key: bytes, rows: list[_Row], *, may_stop: bool
     ) -> tuple[list[PastVersion], int]:
         """Return the versions in ``rows``, and the number of rows skipped as past the cutoff."""
