@@ -62,7 +62,7 @@ class Compaction:
 
     def estimate(self, garbage: float) -> Compacted:
         """Return what a run would do now."""
-        sizes, used = self.packs.sizes(), self._used()
+        sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
         due = [number for number in sizes if _is_due(sizes[number], used.get(number, 0), garbage)]
         return Compacted(
             packs=len(due),
@@ -74,7 +74,7 @@ class Compaction:
         """Seal the newest pack if it has enough garbage to be rewritten."""
         number = self.packs.newest
         size = self.packs.sizes().get(number)
-        if size is not None and _is_due(size, self._used().get(number, 0), garbage):
+        if size is not None and _is_due(size, self._used_bytes_by_pack().get(number, 0), garbage):
             self.packs.seal(number)
 
     def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> Compacted:
@@ -84,7 +84,7 @@ class Compaction:
         parameters, see `Store.compact`. If a write fails (`UnavailableError`), every chunk is
         intact at its old or new location.
         """
-        sizes, used = self.packs.sizes(), self._used()
+        sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
         packs = moved = freed = 0
         damaged: list[bytes] = []
         for number in sorted(sealed & sizes.keys(), key=lambda one: (used.get(one, 0), one)):
@@ -105,7 +105,7 @@ class Compaction:
                 packs, moved, freed = packs + 1, moved + live, freed + sizes[number] - live
         return Compacted(packs, moved, freed, tuple(damaged))
 
-    def _used(self) -> dict[int, int]:
+    def _used_bytes_by_pack(self) -> dict[int, int]:
         """Return the bytes in use in each pack, record headers included."""
         rows = self.database.rows(
             "SELECT pack, sum(stored) + count(*) * ? FROM chunks GROUP BY pack", (RECORD_HEAD,)
