@@ -94,7 +94,7 @@ class Compaction:
             if not _is_due(sizes[number], live, garbage):
                 continue
             bad, step = list[bytes](), self.room.step()
-            for batch in by_size(self._indexed(number), lambda it: it[1].stored, step):
+            for batch in by_size(self._list_indexed_chunks(number), lambda it: it[1].stored, step):
                 bad += self._move(batch)
                 if self.room.is_short and not bad:
                     self._truncate(number)
@@ -112,7 +112,7 @@ class Compaction:
         )
         return dict(rows)
 
-    def _indexed(self, number: int) -> Iterator[tuple[bytes, Location]]:
+    def _list_indexed_chunks(self, number: int) -> Iterator[tuple[bytes, Location]]:
         """Yield the indexed chunks of a pack, from its end."""
         before = 1 << 62
         while rows := self.database.rows(
