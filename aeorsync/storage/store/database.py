@@ -174,7 +174,7 @@ class Database:
             self.require_same_file()  # SQLite reports a failing disk as corruption
             raise _convert_error(error, "read the database") from error
 
-    def typed(
+    def fetch_typed_rows(
         self, types: tuple[type, ...], query: str, values: Sequence[object] = ()
     ) -> list[Any]:
         """Like `rows`, but check the column types, which a damaged page can change."""

@@ -238,7 +238,7 @@ class EmbeddedStore(Records):
         return None if is_garbage(self._packs.place()) else _AWAY
 
     def node(self, name: bytes, _: Collection[bytes] = ()) -> bytes:
-        rows = self._database.typed((bytes,), "SELECT body FROM nodes WHERE name = ?", (name,))
+        rows = self._database.fetch_typed_rows((bytes,), "SELECT body FROM nodes WHERE name = ?", (name,))
         if not rows:
             raise CorruptError(f"tree node {name.hex()} is missing")
         body: bytes = rows[0][0]

@@ -92,7 +92,7 @@ class Records:
 
     def changes(self, after: int, limit: int) -> list[Change]:
         query = "SELECT seq, key, was, now, via FROM feed WHERE seq > ? ORDER BY seq LIMIT ?"
-        rows = self._database.typed((int, bytes, int, int, int), query, (after, limit))
+        rows = self._database.fetch_typed_rows((int, bytes, int, int, int), query, (after, limit))
         return [Change(*row) for row in rows]
 
     def first_seq(self) -> int:
@@ -100,12 +100,12 @@ class Records:
         return self._head.seq + 1 if row[0] is None else int(row[0])
 
     def seq_of_root(self, root: bytes) -> int | None:
-        rows = self._database.typed((int,), "SELECT seq FROM roots WHERE root = ?", (root,))
+        rows = self._database.fetch_typed_rows((int,), "SELECT seq FROM roots WHERE root = ?", (root,))
         return int(rows[0][0]) if rows else None
 
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
         query = "SELECT key FROM conflicts WHERE key > ? ORDER BY key LIMIT ?"
-        return [key for (key,) in self._database.typed((bytes,), query, (after, limit))]
+        return [key for (key,) in self._database.fetch_typed_rows((bytes,), query, (after, limit))]
 
     def answers(self, names: Collection[bytes]) -> dict[bytes, bytes]:
         query = "SELECT name, value FROM answers WHERE name = ?"
@@ -138,18 +138,18 @@ class Records:
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:
         query = "SELECT name FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
-        return [name for (name,) in self._database.typed((bytes,), query, (after, limit))]
+        return [name for (name,) in self._database.fetch_typed_rows((bytes,), query, (after, limit))]
 
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
         query = "SELECT id, stored, size, touched FROM chunks WHERE id > ? ORDER BY id LIMIT ?"
-        rows = self._database.typed((bytes, int, int, int), query, (after, limit))
+        rows = self._database.fetch_typed_rows((bytes, int, int, int), query, (after, limit))
         return [ChunkRow(*row) for row in rows]
 
     def others(self) -> list[str]:
         return []
 
     def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
-        return self._database.typed(
+        return self._database.fetch_typed_rows(
             (int, int, bytes, int),
             "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (?, ?, ?)"
             " ORDER BY pack, at, id LIMIT ?",
@@ -158,7 +158,7 @@ class Records:
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
         query = "SELECT name, body FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
-        return dict(self._database.typed((bytes, bytes), query, (after, limit)))
+        return dict(self._database.fetch_typed_rows((bytes, bytes), query, (after, limit)))
 
     def metadata(self) -> Metadata:
         rows = self._database.rows
@@ -249,7 +249,7 @@ class Records:
         key = "id" if table == "chunks" else "name"
         for marks, batch in batches(names):
             query = f"SELECT {columns} FROM {table} WHERE {key} IN ({marks})"  # noqa: S608
-            yield from self._database.typed(types, query, batch)
+            yield from self._database.fetch_typed_rows(types, query, batch)
 
 
 def insert_nodes(db: sqlite3.Connection, nodes: dict[bytes, bytes], seq: int = OLDEST) -> None:
