@@ -205,7 +205,7 @@ class Database:
                     raise _convert_error(error) from error
                 raise
 
-    def fold(self) -> bool:
+    def checkpoint_wal(self) -> bool:
         """Checkpoint the write-ahead log, as far as readers and disk space allow.
 
         The next transaction then overwrites the log from its start, so it needs no more space.

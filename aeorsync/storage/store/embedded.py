@@ -94,7 +94,7 @@ class EmbeddedStore(Records):
             self.room.last = partial(cut_tails_offline, folder)
             self._database = self.room.lend(partial(Database, self._file))
             undo.callback(self._database.close)
-            self.room.relief = self._database.fold
+            self.room.relief = self._database.checkpoint_wal
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
             self.room.last = partial(cut_tails, self._packs, self._database.rows)
             self._head = self.room.lend(lambda: self._read_head(first_head))

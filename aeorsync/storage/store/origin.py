@@ -137,7 +137,7 @@ def mark_log(database: Database, path: Path) -> None:
     with suppress(OSError, UnavailableError):
         number = randomness.nonzero(31)
         _renumber(database, path, number)
-        if database.fold():
+        if database.checkpoint_wal():
             _marker(path, number).touch(mode=0o600)
 
 
