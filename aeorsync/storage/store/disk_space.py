@@ -184,7 +184,7 @@ class DiskSpace(StorageSpace):
 
     def _release_reserve(self) -> bool:
         with self._lock:
-            if not self._reserve.give():
+            if not self._reserve.release_part():
                 return False
         _log.warning("the disk is full: the database is using its reserve", disk=str(self._folder))
         self.relief()
@@ -287,7 +287,7 @@ class Reserve:
                 self._resize(held, held + (missing >> part))
                 return
 
-    def give(self) -> bool:
+    def release_part(self) -> bool:
         """Release one part of the reserve. Return False if nothing is left."""
         held = self.held
         if held:
