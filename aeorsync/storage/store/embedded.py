@@ -315,13 +315,13 @@ class EmbeddedStore(Records):
             name: _location(notes[name.hex()])
             for name in self.missing({name for name in ids if name.hex() in notes})
         }
-        return self._hold({n: at for n, at in places.items() if is_whole(self._packs, n, at)})
+        return self._index_locations({n: at for n, at in places.items() if is_whole(self._packs, n, at)})
 
     @may_use_reserve
     def recover(self, ids: Collection[bytes]) -> set[bytes]:
-        return self._hold(find_records(self._packs, set(ids)))
+        return self._index_locations(find_records(self._packs, set(ids)))
 
-    def _hold(self, found: dict[bytes, Location]) -> set[bytes]:
+    def _index_locations(self, found: dict[bytes, Location]) -> set[bytes]:
         if found:
             with self._database.transaction() as db:
                 insert_locations(db, found, self._wall.now_ms(), is_newest=False)
