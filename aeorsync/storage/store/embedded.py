@@ -161,7 +161,7 @@ class EmbeddedStore(Records):
         if self._pending.among(ids):
             self.flush()
         elif self._touched:
-            with self._indexing({}):
+            with self._indexing_transaction({}):
                 pass
         return unknown
 
@@ -335,7 +335,7 @@ class EmbeddedStore(Records):
                 raise StaleError("the head moved since this commit was prepared")
             rows = self._pending.sync()
             removed = self.pins.removable_nodes(commit)
-            with self._indexing(rows) as db:
+            with self._indexing_transaction(rows) as db:
                 if removed:  # first, so that the new nodes reuse their pages
                     db.executemany(
                         "DELETE FROM nodes WHERE name = ? AND born > ?",
@@ -358,7 +358,7 @@ class EmbeddedStore(Records):
         with self._database.write_lock:
             rows = self._pending.sync()
             if rows or self._touched:
-                with self._indexing(rows):
+                with self._indexing_transaction(rows):
                     pass
 
     def _flush_when_due(self) -> None:
@@ -410,7 +410,7 @@ class EmbeddedStore(Records):
         return {row[0]: Location(*row[1:]) for row in rows}
 
     @contextmanager
-    def _indexing(self, rows: dict[bytes, Location]) -> Iterator[sqlite3.Connection]:
+    def _indexing_transaction(self, rows: dict[bytes, Location]) -> Iterator[sqlite3.Connection]:
         """Open a transaction that also indexes pending chunks and records touch times."""
         with self._database.write_lock:
             with self._touched_lock:
