@@ -134,7 +134,7 @@ def _copies(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
     return list(found)
 
 
-def _all(_key: bytes, _entry: Entry) -> bool:
+def _accept_all(_key: bytes, _entry: Entry) -> bool:
     return True
 
 
@@ -143,7 +143,7 @@ def has_traces(
     record: Snapshot | Fork,
     path: TreePath,
     seen: Knowledge,
-    applies: Applies = _all,
+    applies: Applies = _accept_all,
     current: Current = None,
 ) -> bool:
     """Whether a snapshot or fork contains a version of a path that ``seen`` covers."""
@@ -156,7 +156,7 @@ def remove_purged_versions(
     record: Snapshot | Fork,
     path: TreePath,
     seen: Knowledge,
-    applies: Applies = _all,
+    applies: Applies = _accept_all,
     current: Current = None,
 ) -> None:
     """Rewrite a snapshot or fork without the versions of a path that ``seen`` covers.
