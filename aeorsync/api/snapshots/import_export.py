@@ -38,7 +38,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import bridge, randomness
 from aeorsync.storage.snapshots import restore
-from aeorsync.storage.snapshots.restore import Restored
+from aeorsync.storage.snapshots.restore import RestoreResult
 from aeorsync.storage.store.disk_space import refused
 from aeorsync.storage.transfer import exporting
 from aeorsync.storage.transfer.importing import Imported, import_archive
@@ -291,7 +291,7 @@ async def promote(call: Call) -> Json[HeadReply]:
         return json_response(HeadReply("promoted", root, None, 0))
     snapshot = await fetch_snapshot(call.node, root)
 
-    def make_reply(restored: Restored) -> Json[HeadReply]:
+    def make_reply(restored: RestoreResult) -> Json[HeadReply]:
         private: list[str] = [*restored.private]
         return json_response(
             HeadReply("promoted", root, restored.before, restored.changed, private or UNSET)

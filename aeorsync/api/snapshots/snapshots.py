@@ -49,7 +49,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
-from aeorsync.storage.snapshots.restore import Restored
+from aeorsync.storage.snapshots.restore import RestoreResult
 from aeorsync.storage.snapshots.snapshots import Snapshot
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
@@ -370,7 +370,7 @@ async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[
 
 async def _restore(
     call: Call,
-    restoring: Callable[[Repository, Draft], Restored],
+    restoring: Callable[[Repository, Draft], RestoreResult],
     size: int,
     from_snapshot: str | UnsetType = UNSET,
     from_version: str | UnsetType = UNSET,

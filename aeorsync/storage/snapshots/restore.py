@@ -37,7 +37,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
+class RestoreResult:
     """The result of a restore."""
 
     changed: int
@@ -76,7 +76,7 @@ def _live_entries_at(view: View, path: TreePath) -> Iterator[tuple[bytes, bytes]
     yield from view.walk(path)
 
 
-def restore_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> Restored:
+def restore_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> RestoreResult:
     """Restore the whole tree to the state of a snapshot. Needs a commit of its own."""
     plan = [
         (key, data)
@@ -88,7 +88,7 @@ def restore_tree(repository: Repository, draft: Draft, snapshot: Snapshot) -> Re
 
 def restore_path(
     repository: Repository, draft: Draft, path: TreePath, trees: tuple[bytes, bytes]
-) -> Restored:
+) -> RestoreResult:
     """Restore a path, and everything below it, from older trees. Needs a commit of its own.
 
     Raises `NotFoundError` if the path did not exist in these trees, and `ConflictError` if a file
@@ -107,7 +107,7 @@ def restore_path(
 
 def restore_version(
     repository: Repository, draft: Draft, path: TreePath, version: Version
-) -> Restored:
+) -> RestoreResult:
     """Restore one version of a path. Needs a commit of its own.
 
     Raises `ConflictError` if a folder is at the path, or a file is in place of a parent folder.
@@ -171,14 +171,14 @@ def _apply_plan(
     plan: _Plan,
     folder: TreePath = ROOT,
     by: Snapshot | None = None,
-) -> Restored:
+) -> RestoreResult:
     steps = [(key, data) for key, data in plan if _differs(draft.entry(key), data)]
     left, private = paths_to_skip(
         draft.view, {from_key(key): _is_folder(data) for key, data in steps}
     )
     steps = [(key, data) for key, data in steps if from_key(key) not in left]
     if not steps:
-        return Restored(0, private=private)
+        return RestoreResult(0, private=private)
     before, replaced = None, []
     if _is_one_file(plan) and not snapshots_enabled(repository, draft):
         replaced = (
@@ -203,7 +203,7 @@ def _apply_plan(
             gone = state_of(visible_versions(entry).winner, deleted=True, base=b"")
             draft.write(from_key(key), gone, context)
     confirmations.confirm(draft)
-    return Restored(len(steps), before, replaced, private)
+    return RestoreResult(len(steps), before, replaced, private)
 
 
 def restored_base(entry: Entry | None, versions: Sequence[Version]) -> bytes:
