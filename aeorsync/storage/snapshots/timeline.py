@@ -51,7 +51,7 @@ class Timeline:
         """Add a version that has ended."""
         written = one.written
         if written > self.when_ms:
-            if self.first_after is None or _age(one) < _age(self.first_after):
+            if self.first_after is None or _version_sort_key(one) < _version_sort_key(self.first_after):
                 self.first_after = one
         elif one.until > self.when_ms:
             self.present.append(one)
@@ -59,7 +59,7 @@ class Timeline:
             self.undated_ms = max(self.undated_ms, written)
         elif one.end == "deleted":
             self.deleted_ms = max(self.deleted_ms, one.until)
-        elif self.replaced is None or _age(one) > _age(self.replaced):
+        elif self.replaced is None or _version_sort_key(one) > _version_sort_key(self.replaced):
             self.replaced = one
 
     @property
@@ -136,5 +136,5 @@ def _as_ranked(one: PastVersion, when_ms: int) -> Version:
     return replace(version, base=NO_BYTES) if version.content.hash == NO_BYTES else version
 
 
-def _age(one: PastVersion) -> tuple[int, int]:
+def _version_sort_key(one: PastVersion) -> tuple[int, int]:
     return one.written, one.until
