@@ -20,7 +20,7 @@ from aeorsync.storage.store.base import (
     ChunkRange,
     ChunkRow,
     Commit,
-    Compacted,
+    CompactionResult,
     Head,
     Pins,
     StoredChunk,
@@ -164,10 +164,10 @@ class MemoryStore:
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
-    ) -> Compacted:
+    ) -> CompactionResult:
         """Do nothing; there are no files."""
         del garbage, goes_on, dry_run, backup_days
-        return Compacted()
+        return CompactionResult()
 
     def retry(self, ids: Collection[bytes]) -> set[bytes]:
         del ids

@@ -63,7 +63,7 @@ from aeorsync.storage.store.base import (
     UNREAD,
     ChunkRow,
     Commit,
-    Compacted,
+    CompactionResult,
     Head,
     Store,
 )
@@ -238,7 +238,7 @@ class _CollectionRun:
         self._held_back = self._store.objection()
         self._mark()
         if self._marking.damage:
-            return self._report(Compacted())
+            return self._report(CompactionResult())
         nodes = sum(len(names) for names in self._dead_nodes())
         chunks = size = 0
         for dead in self._dead_chunks():
@@ -249,7 +249,7 @@ class _CollectionRun:
         """Mark, sweep and compact."""
         self._held_back = self._store.objection()
         if self._held_back is not None:
-            return self._report(Compacted())
+            return self._report(CompactionResult())
         self._mark()
         self._wait_for_old_readers()
         nodes = chunks = size = 0
@@ -270,7 +270,7 @@ class _CollectionRun:
         self.repository.sweep(self._trim_feed).result()
         return self._report(packs, chunks, size, nodes)
 
-    def _compact(self, *, dry_run: bool = False) -> Compacted:
+    def _compact(self, *, dry_run: bool = False) -> CompactionResult:
         def goes_on() -> bool:
             self._check_stop()  # must raise, or a purge would be marked complete too early
             return True
@@ -279,7 +279,7 @@ class _CollectionRun:
         return self._store.compact(garbage, goes_on, dry_run=dry_run, backup_days=days)
 
     def _report(
-        self, packs: Compacted, chunks: int = 0, size: int = 0, nodes: int = 0
+        self, packs: CompactionResult, chunks: int = 0, size: int = 0, nodes: int = 0
     ) -> CollectionResult:
         with self.repository.view() as view:
             live_entries = view.count()

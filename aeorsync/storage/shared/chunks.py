@@ -22,7 +22,7 @@ from aeorsync.storage.store.base import (
     TOUCH_MS,
     UNREAD,
     ChunkRange,
-    Compacted,
+    CompactionResult,
     Head,
     StoredChunk,
 )
@@ -292,7 +292,7 @@ class Chunks(Records):
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
-    ) -> Compacted:
+    ) -> CompactionResult:
         """See the contract."""
 
         def unread() -> set[int]:
@@ -384,20 +384,20 @@ class PackCompactor:
         self._spared = spared
         self._days = min(backup_days, BACKUP_DAYS)
 
-    def estimate(self, garbage: float) -> Compacted:
+    def estimate(self, garbage: float) -> CompactionResult:
         """Return what `run` would do."""
         due = self._expired_packs().values()
         rows = self._postgres.rows(_USE, (garbage,))
         moved = sum(used for _, _, used in rows)
         later = 0 if self._days else sum(size for _, size, _ in rows) - moved
-        return Compacted(len(due) + len(rows), moved, sum(due) + later)
+        return CompactionResult(len(due) + len(rows), moved, sum(due) + later)
 
-    def run(self, garbage: float, goes_on: Callable[[], bool]) -> Compacted:
+    def run(self, garbage: float, goes_on: Callable[[], bool]) -> CompactionResult:
         """Run all pending compaction. See `Store.compact`.
 
         The bucket may be full, so steps that free space run before steps that need space.
         """
-        done = self._remove_old(Compacted())
+        done = self._remove_old(CompactionResult())
         try:
             for number, _, used in self._postgres.rows(_USE, (garbage,)):
                 if not goes_on():
@@ -473,7 +473,7 @@ class PackCompactor:
         spared = self._spared() if found else ()
         return {number: size for number, size in found.items() if number not in spared}
 
-    def _remove_old(self, done: Compacted) -> Compacted:
+    def _remove_old(self, done: CompactionResult) -> CompactionResult:
         """Delete the packs that are no longer needed and add them to the totals.
 
         Only packs that this database announced are deleted. Unknown packs may have another owner.

@@ -139,7 +139,7 @@ class StoreSizes:
 
 
 @dataclass(frozen=True, slots=True)
-class Compacted:
+class CompactionResult:
     """The result of `Store.compact`, or the predicted result in a dry run."""
 
     packs: int = 0  # files that were rewritten or removed
@@ -331,7 +331,7 @@ class Store(Protocol):
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
-    ) -> Compacted:
+    ) -> CompactionResult:
         """Reclaim the disk space of removed chunks. A crash leaves only garbage.
 
         A pack is rewritten if at least the fraction ``garbage`` (0 to 1) of it is garbage. With 0,

@@ -28,7 +28,7 @@ import msgspec
 
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.store.base import UNREAD, Compacted, StoredChunk
+from aeorsync.storage.store.base import UNREAD, CompactionResult, StoredChunk
 from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import is_sound, unpack
 from aeorsync.storage.store.database import Database
@@ -60,11 +60,11 @@ class Compaction:
     # Returns the packs whose chunks may be indexed again. They are never truncated or removed.
     spared: Callable[[], set[int]]
 
-    def estimate(self, garbage: float) -> Compacted:
+    def estimate(self, garbage: float) -> CompactionResult:
         """Return what a run would do now."""
         sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
         due = [number for number in sizes if _is_due(sizes[number], used.get(number, 0), garbage)]
-        return Compacted(
+        return CompactionResult(
             packs=len(due),
             moved_bytes=sum(used.get(number, 0) for number in due),
             freed_bytes=sum(sizes[number] - used.get(number, 0) for number in due),
@@ -77,7 +77,7 @@ class Compaction:
         if size is not None and _is_due(size, self._used_bytes_by_pack().get(number, 0), garbage):
             self.packs.seal(number)
 
-    def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> Compacted:
+    def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> CompactionResult:
         """Rewrite all packs that have enough garbage.
 
         ``sealed`` holds the packs that will receive no more indexed chunks. For the other
@@ -103,7 +103,7 @@ class Compaction:
             damaged += bad
             if not bad and self._remove_if_empty(number):
                 packs, moved, freed = packs + 1, moved + live, freed + sizes[number] - live
-        return Compacted(packs, moved, freed, tuple(damaged))
+        return CompactionResult(packs, moved, freed, tuple(damaged))
 
     def _used_bytes_by_pack(self) -> dict[int, int]:
         """Return the bytes in use in each pack, record headers included."""

@@ -31,7 +31,7 @@ from aeorsync.storage.store.base import (
     UNREAD,
     ChunkRange,
     Commit,
-    Compacted,
+    CompactionResult,
     Head,
     Pins,
     StoredChunk,
@@ -283,7 +283,7 @@ class EmbeddedStore(Records):
         *,
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
-    ) -> Compacted:
+    ) -> CompactionResult:
         del backup_days
         self._check_disk()
         compaction = Compaction(

@@ -25,7 +25,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.purge import survey
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
-from aeorsync.storage.store.base import Compacted
+from aeorsync.storage.store.base import CompactionResult
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
@@ -349,7 +349,7 @@ def test_purge_is_incomplete_without_free_space_for_compaction(
     here: Repository, clock: FakeClock
 ) -> None:
     purge(here)
-    full = patch.object(here.store, "compact", return_value=Compacted(held_back="no room"))
+    full = patch.object(here.store, "compact", return_value=CompactionResult(held_back="no room"))
     with full, pytest.raises(UnavailableError, match="no room"):
         carry_out(here, clock)
     assert left(here) == [{here.head.node: "no room"}]

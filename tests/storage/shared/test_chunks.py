@@ -8,7 +8,7 @@ from aeorsync.core.lost_bytes import StorageOwnership as Whose
 from aeorsync.errors import FullError
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import Compacted, StoredChunk
+from aeorsync.storage.store.base import CompactionResult, StoredChunk
 from tests.storage.shared.places import Place, many
 from tests.storage.stores import has_all, ids, keep
 
@@ -23,7 +23,7 @@ def store(place: Place) -> SharedStore:
     return made
 
 
-def compact(store: SharedStore, **how: object) -> Compacted:
+def compact(store: SharedStore, **how: object) -> CompactionResult:
     return store.compact(0.2, lambda: True, **how)
 
 

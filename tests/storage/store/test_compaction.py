@@ -13,7 +13,7 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.store import packs
-from aeorsync.storage.store.base import LOST, Compacted, StoredChunk
+from aeorsync.storage.store.base import LOST, CompactionResult, StoredChunk
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
@@ -45,7 +45,7 @@ def drop(store: EmbeddedStore, chunks: list[StoredChunk] = CHUNKS[10:]) -> None:
     store.sweep((), ids(chunks), 1 << 60)
 
 
-def compact(store: EmbeddedStore, garbage: float = 0.2, **how: bool) -> Compacted:
+def compact(store: EmbeddedStore, garbage: float = 0.2, **how: bool) -> CompactionResult:
     return store.compact(garbage, lambda: True, **how)
 
 
