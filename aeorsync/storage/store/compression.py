@@ -19,7 +19,7 @@ def pack(name: bytes, plain: bytes | memoryview) -> StoredChunk:
 
 def unpack(chunk: StoredChunk) -> bytes | memoryview:
     """Return the plain bytes of a chunk. Raise `CorruptError` if they do not match its id."""
-    plain = unchecked(chunk)
+    plain = unpack_unverified(chunk)
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
         raise CorruptError(f"chunk {chunk.id.hex()} does not match its name")
     return plain
@@ -34,7 +34,7 @@ def is_sound(chunk: StoredChunk) -> bool:
     return True
 
 
-def unchecked(chunk: StoredChunk) -> bytes | memoryview:
+def unpack_unverified(chunk: StoredChunk) -> bytes | memoryview:
     """Return the plain bytes of a chunk without verifying them. The caller must verify them.
 
     Memory use never exceeds the maximum chunk size, whatever the stored bytes claim.
