@@ -129,7 +129,7 @@ class Database:
         self.write_lock = threading.RLock()
         try:
             self.writer = self._connect()
-            self._file = _identity(path)
+            self._file = _file_identity(path)
             self._prepare()
         except sqlite3.Error as error:
             problem = _convert_error(error, "open the database")
@@ -155,7 +155,7 @@ class Database:
         Raises `UnavailableError` if the file was moved, removed or replaced, or if its disk is
         failing.
         """
-        if _identity(self._path) != self._file:
+        if _file_identity(self._path) != self._file:
             raise UnavailableError(
                 "the data folder was moved or replaced while the node ran, or its disk "
                 "fails; nothing was changed. Stop the node, fix the problem, and start it "
@@ -275,7 +275,7 @@ class Database:
         self.writer.executescript(f"BEGIN IMMEDIATE; {steps} PRAGMA user_version={to}; COMMIT;")
 
 
-def _identity(path: Path) -> tuple[int, int] | None:
+def _file_identity(path: Path) -> tuple[int, int] | None:
     try:
         found = path.stat()
     except OSError:
