@@ -72,7 +72,7 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import FLAG, Note, packed
+from aeorsync.storage.store.notes import FLAG, Note, msgpack_encoding
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.tree_nodes import NodesHeader
 
@@ -82,11 +82,11 @@ MAX_EXAMPLES: Final = 100
 """Maximum number of listed paths that need a user's decision."""
 APART: Final = Note("life", "apart", FLAG)
 """Local flag of a node that joins another cluster with its files, until it has compared them."""
-NO_CONTACT_SINCE: Final = Note("life", "unmet", packed(int))
+NO_CONTACT_SINCE: Final = Note("life", "unmet", msgpack_encoding(int))
 """Local record of when the node last ran before a start, until it has contacted a peer."""
-_FOUND: Final = Note("life", "found", packed(dict[bytes, tuple[Dot, ...]]))
-_LAST: Final = Note("life", "last", packed(int))
-_DELETIONS: Final = Note("life", "deletions", packed(dict[bytes, Vector]))
+_FOUND: Final = Note("life", "found", msgpack_encoding(dict[bytes, tuple[Dot, ...]]))
+_LAST: Final = Note("life", "last", msgpack_encoding(int))
+_DELETIONS: Final = Note("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
 _BATCH: Final = 1000
 
 Entries: TypeAlias = dict[bytes, tuple[Dot, ...]]

@@ -23,12 +23,12 @@ from aeorsync.core.start_times import parse_start, to_glob
 from aeorsync.core.write_rights import Filters
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.notes import TEXT, Notes, packed
+from aeorsync.storage.store.notes import TEXT, Notes, msgpack_encoding
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerTerms
 
-_LINKS: Final = Notes("links", packed(dict[str, Any]))
+_LINKS: Final = Notes("links", msgpack_encoding(dict[str, Any]))
 """The fields of each `LinkRecord`, by its id; see `LinkStore.save`."""
 _MAX_ID: Final = (1 << 63) - 1
 _MAX_OTHERS: Final = 4
@@ -209,10 +209,10 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-_CURSORS: Final = Notes("cursors", packed(CursorRecord))
+_CURSORS: Final = Notes("cursors", msgpack_encoding(CursorRecord))
 
 
-_PUSHES: Final = Notes("pushes", packed(PushRecord))
+_PUSHES: Final = Notes("pushes", msgpack_encoding(PushRecord))
 
 
 class LinkStore:

@@ -36,7 +36,7 @@ from aeorsync.storage.commit.past import ConflictBases, keep_replaced
 from aeorsync.storage.commit.sweep_guard import SweepGuard
 from aeorsync.storage.content.borrowed import ContentPlacement
 from aeorsync.storage.store.base import AHEAD, Change, Commit, Head, Store
-from aeorsync.storage.store.notes import Note, Notes, packed
+from aeorsync.storage.store.notes import Note, Notes, msgpack_encoding
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 
@@ -50,8 +50,8 @@ _PAGE = 10_000
 _DAV_READS: Final = to_key(DAV_READS) + b"\0"
 """Prefix of records that change with each WebDAV write, and that no follower depends on."""
 _log = get_logger(__name__)
-_MINTED: Final = Notes("minted", packed(int))
-_LEARNT: Final = Note("knowledge", "seen", packed(dict[int, int]))
+_MINTED: Final = Notes("minted", msgpack_encoding(int))
+_LEARNT: Final = Note("knowledge", "seen", msgpack_encoding(dict[int, int]))
 
 
 class Committed(msgspec.Struct, frozen=True):

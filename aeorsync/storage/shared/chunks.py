@@ -27,11 +27,11 @@ from aeorsync.storage.store.base import (
     StoredChunk,
 )
 from aeorsync.storage.store.compression import is_sound
-from aeorsync.storage.store.notes import Notes, packed
+from aeorsync.storage.store.notes import Notes, msgpack_encoding
 from aeorsync.storage.store.packs import Location
 
 _LITTLE: Final = 64 << 10
-_UNREAD: Final = Notes(UNREAD.space, packed(Location))
+_UNREAD: Final = Notes(UNREAD.space, msgpack_encoding(Location))
 _PLACES: Final = (
     "SELECT id, pack, at, stored, size, codec, data"
     " FROM chunks LEFT JOIN small USING (id) WHERE id"

@@ -44,7 +44,7 @@ from aeorsync.storage.shared.database import Postgres
 from aeorsync.storage.shared.packs import ObjectPacks, list_pack_sizes
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.movable import MOVE, refuse_moved
-from aeorsync.storage.store.notes import RAW, Note, NoteStore, packed
+from aeorsync.storage.store.notes import RAW, Note, NoteStore, msgpack_encoding
 
 _CLAIMED: Final = Note(MOVE, "bucket", RAW)
 """A local record that is not copied when the data is moved."""
@@ -286,7 +286,7 @@ class DatabaseLocation(msgspec.Struct, frozen=True, array_like=True):
         return self.server == found.server and is_known
 
 
-_HOME: Final = Note(MOVE, "home", packed(DatabaseLocation))
+_HOME: Final = Note(MOVE, "home", msgpack_encoding(DatabaseLocation))
 """A local record that is not copied when the data is moved."""
 
 

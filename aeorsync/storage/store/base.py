@@ -23,7 +23,7 @@ import msgspec
 
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.disk_space import StorageSpace
-from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes, NoteStore, packed
+from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes, NoteStore, msgpack_encoding
 
 OLDEST = 0
 """The creation seq (`Commit.nodes`) of tree nodes that no commit of this store created."""
@@ -61,7 +61,7 @@ ChunkPosition: TypeAlias = tuple[int, int, bytes, int]
 BEFORE_ALL: Final[ChunkPosition] = (0, 0, b"", 0)
 
 
-EPOCHS: Final = Note("database", "epochs", packed(list[tuple[int, int]]))
+EPOCHS: Final = Note("database", "epochs", msgpack_encoding(list[tuple[int, int]]))
 MAX_EPOCHS: Final = 10_000
 """Epochs whose cursors stay valid; a peer with an older cursor lists everything again."""
 

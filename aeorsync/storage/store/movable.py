@@ -13,12 +13,12 @@ import msgspec
 
 from aeorsync.errors import CorruptError
 from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.store.notes import TEXT, Note, packed
+from aeorsync.storage.store.notes import TEXT, Note, msgpack_encoding
 
 MOVE: Final = "move"
 ARRIVING: Final = Note(MOVE, "from", TEXT)
 GONE: Final = Note(MOVE, "to", TEXT)
-ARRIVED: Final = Note(MOVE, "arrived", packed(Head))
+ARRIVED: Final = Note(MOVE, "arrived", msgpack_encoding(Head))
 
 
 class Metadata(msgspec.Struct, frozen=True):

@@ -49,7 +49,7 @@ FLAG: Final[NoteEncoding[bool]] = NoteEncoding(lambda _: b"1", lambda _: True)
 """The encoding of a record whose presence is its only information."""
 
 
-def packed(shape: type[T]) -> NoteEncoding[T]:
+def msgpack_encoding(shape: type[T]) -> NoteEncoding[T]:
     """Return the MessagePack encoding for values of a type."""
     return NoteEncoding(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
 

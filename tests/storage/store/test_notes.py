@@ -14,7 +14,7 @@ from aeorsync.storage.store.notes import (
     NoteEncoding,
     Notes,
     as_json,
-    packed,
+    msgpack_encoding,
 )
 from tests.support.memory_store import MemoryStore
 
@@ -30,7 +30,7 @@ class Point(msgspec.Struct):
         (TEXT, "Büro", "Büro".encode()),
         (DECIMAL, 12, b"12"),
         (FLAG, True, b"1"),
-        (packed(dict[int, int]), {1: 2}, b"\x81\x01\x02"),
+        (msgpack_encoding(dict[int, int]), {1: 2}, b"\x81\x01\x02"),
         (as_json(Point), Point(3), b'{"x":3}'),
     ],
 )
