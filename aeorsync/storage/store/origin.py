@@ -87,11 +87,11 @@ def _open_identity(marker: Path, *, is_closed: bool = False) -> OpenIdentity:
     try:
         found = marker.stat()
     except OSError:
-        return OpenIdentity((0, 0), _boot(), is_closed)
-    return OpenIdentity((found.st_ino, found.st_ctime_ns), _boot(), is_closed)
+        return OpenIdentity((0, 0), _read_boot_id(), is_closed)
+    return OpenIdentity((found.st_ino, found.st_ctime_ns), _read_boot_id(), is_closed)
 
 
-def _boot() -> str:
+def _read_boot_id() -> str:
     with suppress(OSError):
         return _BOOT.read_text().strip()
     return ""

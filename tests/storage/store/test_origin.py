@@ -52,11 +52,11 @@ def test_restored_folder_is_detected_as_a_copy_but_a_restarted_one_is_not(
 def test_unclean_shutdown_raises_doubt_only_after_a_reboot(
     tmp_path: Path, boot: str, expected: bytes | None
 ) -> None:
-    with patch.object(origin, "_boot", return_value="one"), opened(tmp_path) as node:
+    with patch.object(origin, "_read_boot_id", return_value="one"), opened(tmp_path) as node:
         node.store.close = lambda: None  # as if it were killed
     node.store._database.close()
     node.store._lock.release()
-    with patch.object(origin, "_boot", return_value=boot):
+    with patch.object(origin, "_read_boot_id", return_value=boot):
         assert doubts(tmp_path) == expected
 
 
