@@ -33,7 +33,7 @@ from aeorsync.storage.store.batches import by_size
 from aeorsync.storage.store.compression import is_sound, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, refused
-from aeorsync.storage.store.origin import AWAY, grown
+from aeorsync.storage.store.origin import AWAY, find_grown_packs
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
 from aeorsync.storage.store.tables import write_end
 
@@ -225,7 +225,7 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
     for (value,) in rows(_NOTE, AWAY.key):
         # A pack that has reappeared holds committed data, although it is not indexed yet.
-        ends |= dict.fromkeys(grown(AWAY.form.decode(value), packs.sizes()), sys.maxsize)
+        ends |= dict.fromkeys(find_grown_packs(AWAY.form.decode(value), packs.sizes()), sys.maxsize)
     freed = packs.cut_tails(ends)
     if freed:
         _log.warning("the disk was full: uncommitted data was removed", freed=freed)

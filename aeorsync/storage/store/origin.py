@@ -183,7 +183,7 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
     """
     sizes = packs.sizes()
     known, away = _SIZES.read(store), AWAY.read(store) or {}
-    back = grown(away, sizes)
+    back = find_grown_packs(away, sizes)
     for number in away:
         packs.seal(number)
     least = dict(known or {})
@@ -208,10 +208,10 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
 def returned_packs(store: NoteStore, packs: Packs) -> set[int]:
     """Return the packs that were missing or too short, and have records the index lacks."""
     away = AWAY.read(store)
-    return grown(away, packs.sizes()) if away else set()
+    return find_grown_packs(away, packs.sizes()) if away else set()
 
 
-def grown(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
+def find_grown_packs(away: dict[int, int], sizes: dict[int, int]) -> set[int]:
     """Return the packs that are longer than the size recorded in `AWAY`."""
     return {number for number, size in away.items() if sizes.get(number, 0) > size}
 
