@@ -23,7 +23,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.concurrency.hash_ahead import HasherAhead
 from aeorsync.storage.store.base import LOST, UNREAD, Store, StoredChunk
 from aeorsync.storage.store.batches import by_size
-from aeorsync.storage.store.compression import PLAIN, pack, unpack_unverified, unpack
+from aeorsync.storage.store.compression import PLAIN, pack, unpack, unpack_unverified
 from aeorsync.storage.store.proven_time import ProvenTime
 
 _READ_BATCH = 1 << 20
@@ -257,7 +257,9 @@ class FileReader:
             try:
                 for batch in self._batches(content, 0, content.size, _HASH_BATCH):
                     names = list(dict.fromkeys(name for _, name, _ in batch))
-                    plain = {chunk.id: unpack_unverified(chunk) for chunk in self._store.chunks(names)}
+                    plain = {
+                        chunk.id: unpack_unverified(chunk) for chunk in self._store.chunks(names)
+                    }
                     if any(len(plain.get(name, b"")) != size for _, name, size in batch):
                         return False
                     whole.update([plain[name] for _, name, _ in batch])

@@ -66,7 +66,9 @@ class PastReader:
         replaced, skipped = self._read_replaced_versions(key, rows, may_stop=may_stop)
         # Versions after the first one past the cutoff do not affect the earlier changes.
         versions = (
-            replaced if skipped else [*replaced, *self._read_current_versions(key, entry, replaced), *sides]
+            replaced
+            if skipped
+            else [*replaced, *self._read_current_versions(key, entry, replaced), *sides]
         )
         files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
         files.sort(key=attrgetter("written"))

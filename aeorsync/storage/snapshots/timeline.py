@@ -51,7 +51,9 @@ class Timeline:
         """Add a version that has ended."""
         written = one.written
         if written > self.when_ms:
-            if self.first_after is None or _version_sort_key(one) < _version_sort_key(self.first_after):
+            if self.first_after is None or _version_sort_key(one) < _version_sort_key(
+                self.first_after
+            ):
                 self.first_after = one
         elif one.until > self.when_ms:
             self.present.append(one)

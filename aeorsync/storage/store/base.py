@@ -23,7 +23,15 @@ import msgspec
 
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.disk_space import StorageSpace
-from aeorsync.storage.store.notes import DECIMAL, FLAG, RAW, Note, Notes, NoteStore, msgpack_encoding
+from aeorsync.storage.store.notes import (
+    DECIMAL,
+    FLAG,
+    RAW,
+    Note,
+    Notes,
+    NoteStore,
+    msgpack_encoding,
+)
 
 OLDEST = 0
 """The creation seq (`Commit.nodes`) of tree nodes that no commit of this store created."""

@@ -77,7 +77,9 @@ class Compaction:
         if size is not None and _is_due(size, self._used_bytes_by_pack().get(number, 0), garbage):
             self.packs.seal(number)
 
-    def run(self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]) -> CompactionResult:
+    def run(
+        self, sealed: set[int], garbage: float, goes_on: Callable[[], bool]
+    ) -> CompactionResult:
         """Rewrite all packs that have enough garbage.
 
         ``sealed`` holds the packs that will receive no more indexed chunks. For the other
@@ -225,7 +227,9 @@ def cut_tails(packs: Packs, rows: Callable[..., list[Any]]) -> int:
         ends[msgspec.msgpack.decode(value, type=Location).pack] = sys.maxsize
     for (value,) in rows(_NOTE, AWAY.key):
         # A pack that has reappeared holds committed data, although it is not indexed yet.
-        ends |= dict.fromkeys(find_grown_packs(AWAY.form.decode(value), packs.sizes()), sys.maxsize)
+        ends |= dict.fromkeys(
+            find_grown_packs(AWAY.form.decode(value), packs.sizes()), sys.maxsize
+        )
     freed = packs.cut_tails(ends)
     if freed:
         _log.warning("the disk was full: uncommitted data was removed", freed=freed)

@@ -238,7 +238,9 @@ class EmbeddedStore(Records):
         return None if is_garbage(self._packs.place()) else _AWAY
 
     def node(self, name: bytes, _: Collection[bytes] = ()) -> bytes:
-        rows = self._database.fetch_typed_rows((bytes,), "SELECT body FROM nodes WHERE name = ?", (name,))
+        rows = self._database.fetch_typed_rows(
+            (bytes,), "SELECT body FROM nodes WHERE name = ?", (name,)
+        )
         if not rows:
             raise CorruptError(f"tree node {name.hex()} is missing")
         body: bytes = rows[0][0]
@@ -315,7 +317,9 @@ class EmbeddedStore(Records):
             name: _location(notes[name.hex()])
             for name in self.missing({name for name in ids if name.hex() in notes})
         }
-        return self._index_locations({n: at for n, at in places.items() if is_whole(self._packs, n, at)})
+        return self._index_locations(
+            {n: at for n, at in places.items() if is_whole(self._packs, n, at)}
+        )
 
     @may_use_reserve
     def recover(self, ids: Collection[bytes]) -> set[bytes]:

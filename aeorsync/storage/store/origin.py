@@ -195,7 +195,7 @@ def reconcile_packs(store: NoteStore, database: Database, packs: Packs, now_ms: 
         for number in back:
             packs.reopen(number)
             insert_locations(db, dict(packs.records(number)), now_ms, is_newest=False)
-        lost = _forget(db, sizes)
+        lost = _drop_truncated_chunks(db, sizes)
         away |= {number: sizes.get(number, 0) for number in back | lost}
         if lost:
             write_note(db, *MISSING.row(now_ms))
@@ -223,7 +223,7 @@ def record_pack_sizes(store: NoteStore, packs: Packs) -> None:
         _SIZES.write(store, sizes)
 
 
-def _forget(db: sqlite3.Connection, sizes: dict[int, int]) -> set[int]:
+def _drop_truncated_chunks(db: sqlite3.Connection, sizes: dict[int, int]) -> set[int]:
     """Remove chunks beyond the ends of packs from the index, and return those packs."""
     db.execute("CREATE TEMP TABLE here (pack INTEGER PRIMARY KEY, size INTEGER NOT NULL)")
     try:

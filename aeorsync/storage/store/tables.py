@@ -100,7 +100,9 @@ class Records:
         return self._head.seq + 1 if row[0] is None else int(row[0])
 
     def seq_of_root(self, root: bytes) -> int | None:
-        rows = self._database.fetch_typed_rows((int,), "SELECT seq FROM roots WHERE root = ?", (root,))
+        rows = self._database.fetch_typed_rows(
+            (int,), "SELECT seq FROM roots WHERE root = ?", (root,)
+        )
         return int(rows[0][0]) if rows else None
 
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
@@ -138,7 +140,9 @@ class Records:
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:
         query = "SELECT name FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
-        return [name for (name,) in self._database.fetch_typed_rows((bytes,), query, (after, limit))]
+        return [
+            name for (name,) in self._database.fetch_typed_rows((bytes,), query, (after, limit))
+        ]
 
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
         query = "SELECT id, stored, size, touched FROM chunks WHERE id > ? ORDER BY id LIMIT ?"
