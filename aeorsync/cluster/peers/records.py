@@ -180,7 +180,7 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
     synced_at: int  # in milliseconds since the Unix epoch
     excludes: tuple[str, ...] | None = None  # `LinkRecord.effective_excludes` during these pulls
 
-    def fits(self, link: LinkRecord, database: int) -> bool:
+    def can_resume(self, link: LinkRecord, database: int) -> bool:
         """Return whether the next pull may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id

@@ -105,7 +105,7 @@ def test_cursor_is_invalidated_when_write_rights_change() -> None:
     narrow = rights().for_incoming(link(OTHER))
     filters = {"sync_paths": narrow.sync_paths, "excludes": narrow.effective_excludes}
     mark = CursorRecord(node_id=OTHER, database=5, cursor="c", synced_at=0, **filters)
-    assert (mark.fits(narrow, 5), mark.fits(link(OTHER), 5)) == (True, False)
+    assert (mark.can_resume(narrow, 5), mark.can_resume(link(OTHER), 5)) == (True, False)
 
 
 def test_trees_are_not_compared_while_either_may_not_write_everywhere() -> None:
