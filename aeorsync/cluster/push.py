@@ -123,7 +123,7 @@ async def run_push(
     push that a user requested runs even if the peer pulls by itself.
     """
     mark = await bridge.run(LinkStore(context.repository).pushed, context.link)
-    if mark is not None and not mark.fits(context.link, context.database):
+    if mark is not None and not mark.can_resume(context.link, context.database):
         mark = None
     push = _Push(context, mark, ahead, is_asked_for=is_asked_for)
     reply: OfferReply | None = None

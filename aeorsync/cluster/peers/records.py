@@ -200,7 +200,7 @@ class PushRecord(msgspec.Struct, frozen=True, kw_only=True):
     receipt: str | None  # lets the peer check later that it still has this position
     pushed_at: int  # in milliseconds since the Unix epoch
 
-    def fits(self, link: LinkRecord, database: int) -> bool:
+    def can_resume(self, link: LinkRecord, database: int) -> bool:
         """Return whether the next push may resume here: filters and database are unchanged."""
         return (
             self.node_id == link.node_id
