@@ -124,7 +124,7 @@ async def _run_sync_cycle(link: Link, *, is_push: bool) -> PeerResult:
         changes_applied=report.changed > 0,
         operations_applied=report.changed,
         conflicts_detected=report.conflicts,
-        error=msgspec.UNSET if report.complaint is None else report.complaint,
+        error=msgspec.UNSET if report.problem_summary is None else report.problem_summary,
     )
 
 
@@ -160,7 +160,7 @@ async def _repair(link: Link) -> RepairResult:
     pulled = report.pulled
     return RepairResult(
         node_id=node_id,
-        ok=pulled.complaint is None,
+        ok=pulled.problem_summary is None,
         equal=report.is_equal,
         round_trips=report.round_trips,
         nodes=report.nodes,
@@ -170,5 +170,5 @@ async def _repair(link: Link) -> RepairResult:
         conflicts_detected=pulled.conflicts,
         chunks_fetched=pulled.chunks,
         peer_asked=report.asked_peer,
-        error=msgspec.UNSET if pulled.complaint is None else pulled.complaint,
+        error=msgspec.UNSET if pulled.problem_summary is None else pulled.problem_summary,
     )

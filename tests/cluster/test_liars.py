@@ -121,7 +121,7 @@ def test_invalid_entry_is_a_problem_and_the_others_are_applied(
     report = cycle(ours, liar)
     assert (files(ours), ours.head.root) == (GOOD, theirs.head.root)
     assert (report.problem_count, recorded(ours, liar)) == (2, None)
-    assert report.complaint.isprintable()
+    assert report.problem_summary.isprintable()
 
 
 @pytest.mark.parametrize("lie", LIES.values(), ids=LIES)

@@ -270,7 +270,7 @@ def test_rejected_entry_is_offered_again_and_does_not_block_later_ones(
     put(ours, "/a", b"one")
     first = pushed(ours, peer)
     assert first.problem_count == 1
-    assert "future" in (first.complaint or "")
+    assert "future" in (first.problem_summary or "")
     monkeypatch.undo()
     put(ours, "/b", b"two")
     assert pushed(ours, peer, first.reached).told == 1

@@ -141,7 +141,7 @@ def test_repair_gives_up_on_a_constantly_changing_peer(
     put(theirs, "/a", b"a")
     peer.root = bytes(32)
     report = repair(ours, peer)
-    assert "faster" in (report.pulled.complaint or "")
+    assert "faster" in (report.pulled.problem_summary or "")
     assert not report.is_equal
     assert peer.count("/sync/nodes") == 10
 
@@ -234,7 +234,7 @@ def test_invalid_entry_in_a_valid_tree_is_a_problem_and_the_rest_is_applied(
     report = repair(ours, peer)
     assert files(ours) == {"/good": b"good"}
     assert (report.pulled.problem_count, report.taken) == (1, None)
-    assert "/bad" in report.pulled.complaint
+    assert "/bad" in report.pulled.problem_summary
 
 
 # The local tree

@@ -330,8 +330,8 @@ class Link:
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
         self._ahead = report.reached if is_behind and record is self.record else None
-        if report.complaint is not None:
-            self.status.note_failure(report.complaint)
+        if report.problem_summary is not None:
+            self.status.note_failure(report.problem_summary)
         elif ahead is None:
             self.status.note_success()
         await self.record_peer_filters(report.given, kept_back=report.kept_back)

@@ -220,8 +220,8 @@ class PushLoop:
         is_behind = not is_whole or pushed.is_partial
         has_mark = is_behind and pushed.reached is not None
         self._ahead = (peer.link, pushed.reached) if has_mark and pushed.reached else None
-        if pushed.complaint is not None or is_whole:
-            self.error = pushed.complaint
+        if pushed.problem_summary is not None or is_whole:
+            self.error = pushed.problem_summary
         if is_whole and not self._is_idle and self.error is None:
             self.pushed_at = self._context.wall.now_ms()
         if pushed.changed or pushed.is_partial:
@@ -230,7 +230,7 @@ class PushLoop:
                 peer=peer.link.address,
                 changed=pushed.changed,
                 chunks=pushed.chunks,
-                why=pushed.complaint,
+                why=pushed.problem_summary,
             )
 
     def _note_failure(self, peer: PeerContext, error: AeorError) -> None:
@@ -333,8 +333,8 @@ class RepairLoop:
                 tree_nodes=report.regained,
                 round_trips=report.round_trips,
             )
-        if report.pulled.complaint is not None:
-            self._note_failure(report.pulled.complaint)
+        if report.pulled.problem_summary is not None:
+            self._note_failure(report.pulled.problem_summary)
         request.waiters.set_result(report)
 
     async def _until_due(self, began: float) -> None:

@@ -68,7 +68,7 @@ class CycleCounts(Protocol):
         """How many of them are in conflict."""
 
     @property
-    def complaint(self) -> str | None:
+    def problem_summary(self) -> str | None:
         """A one-sentence summary of the rejected entries; None if there are none."""
 
 
@@ -139,7 +139,7 @@ class InterruptedReport(msgspec.Struct, frozen=True):
 
     files: int
     bytes: int
-    complaint: str
+    problem_summary: str
     told: int = 0
     skipped: int = 0
     changed: int = 0
@@ -297,7 +297,7 @@ class SyncStats:
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
-                tell(CycleTold(direction, took_ms, *counts, report.complaint))
+                tell(CycleTold(direction, took_ms, *counts, report.problem_summary))
 
         begun = None if is_enquiry else bridge.begin(begin)
         run = self._running[peer, direction] = began_ms, progress or Progress()
@@ -355,13 +355,13 @@ class SyncStats:
         self, link: LinkRecord, direction: Direction, rows: list[int], report: CycleCounts
     ) -> None:
         peer = link.peer_id
-        status: Status = "success" if report.complaint is None else "partial"
+        status: Status = "success" if report.problem_summary is None else "partial"
         sums = self._count(peer, direction, status)
         sums.failures = 0
         sums.bytes += report.bytes
         sums.files += report.files
         for row in rows:
-            await self._end(row, status, report, error=report.complaint)
+            await self._end(row, status, report, error=report.problem_summary)
         if report.changed:
             done = SyncCompleted(peer, direction, report.changed, report.conflicts)
             self.publish("syncs_completed", done)

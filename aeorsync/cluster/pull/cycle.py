@@ -77,7 +77,7 @@ class Report(msgspec.Struct, frozen=True):
         return self.problem_count > 0
 
     @property
-    def complaint(self) -> str | None:
+    def problem_summary(self) -> str | None:
         """A one-sentence summary of the problems; None if there are none."""
         if not self.problems:
             return None
