@@ -250,7 +250,7 @@ class SyncStats:
         told = (
             run[1].current_state(direction, run[0])
             for direction in DIRECTIONS
-            if (run := self._of(peer, direction))
+            if (run := self._running_cycle(peer, direction))
         )
         return next(filter(None, told), None)
 
@@ -263,10 +263,10 @@ class SyncStats:
         return [
             direction
             for direction in DIRECTIONS
-            if (run := self._of(peer, direction)) and run[1].stop()
+            if (run := self._running_cycle(peer, direction)) and run[1].stop()
         ]
 
-    def _of(self, peer: int, direction: Direction) -> tuple[int, Progress] | None:
+    def _running_cycle(self, peer: int, direction: Direction) -> tuple[int, Progress] | None:
         return self._running.get((peer, direction))
 
     async def watch(
