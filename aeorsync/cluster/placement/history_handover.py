@@ -71,15 +71,15 @@ class HistoryHandover:
 
     async def _hand_over(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         """Have a node fetch the files that it lacks; return those that it still cannot read."""
-        files = await self._lacking(node, files)
+        files = await self._files_missing_on(node, files)
         for batch in batches(
             ((one, one.content.size) for one in files), _BATCH_BYTES, MAX_PER_REQUEST
         ):
             if problem := await self._request_fetch(node, batch):
                 self._refusals[node] = f"node {node}: {problem}"
-        return await self._lacking(node, files)
+        return await self._files_missing_on(node, files)
 
-    async def _lacking(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
+    async def _files_missing_on(self, node: int, files: list[SurplusFile]) -> list[SurplusFile]:
         kept = await self._holdings.kept_by(node, files)
         lacking = [one for one in files if one not in kept]
         if lacking and await self._holdings.request_confirmation(node, HoldingRequest([])) is None:
