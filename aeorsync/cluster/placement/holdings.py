@@ -85,9 +85,9 @@ class Holdings:
         # Deleted files and old versions that a node should store but could not obtain, according
         # to the latest responses.
         self.lost: set[SurplusFile] = set()
-        repository.listen(self._notice)
+        repository.listen(self._on_commit)
 
-    def _notice(self, committed: Committed) -> None:
+    def _on_commit(self, committed: Committed) -> None:
         """In the writer thread: note that a file was written here that belongs elsewhere."""
         if self.has_surplus or not self._placement.is_limited:
             return
