@@ -300,8 +300,8 @@ class Departure:
                 taken = await self._acknowledged_by(head.seq)
         found: list[int] = []
         for node in sorted(others):
-            has_tree = await self._has(node, [head.root.hex()])
-            has_all = (node in taken or has_tree) and await self._has(node, past)
+            has_tree = await self._node_has_trees(node, [head.root.hex()])
+            has_all = (node in taken or has_tree) and await self._node_has_trees(node, past)
             # Two leaving nodes could rely on each other. But the changes that the peer pulled
             # include this node's leaving flag, so whichever node checks last sees the other's
             # flag.
@@ -321,7 +321,7 @@ class Departure:
         whole = COMPLETE.all(self._repository)
         return [root.hex() for root in kept_roots(self._repository) if root.hex() in whole]
 
-    async def _has(self, node: int, trees: list[str]) -> bool:
+    async def _node_has_trees(self, node: int, trees: list[str]) -> bool:
         """Return whether a node has some trees with all files."""
         for start in range(0, len(trees), MAX_PER_REQUEST):
             some = trees[start : start + MAX_PER_REQUEST]
