@@ -373,14 +373,14 @@ class Handover:
         try:
             while (found := await bridge.run(next, steps, None)) is not None:
                 self._add(found.spare)
-                is_whole = await self._reduce(MAX_LEFT) and is_whole
+                is_whole = await self._request_confirmations(MAX_LEFT) and is_whole
                 if len(self._left) > MAX_LEFT:
                     return False
         finally:
             await bridge.run(steps.close)
-        return await self._reduce(0, PASS_S) and is_whole
+        return await self._request_confirmations(0, PASS_S) and is_whole
 
-    async def _reduce(self, max_left: int, seconds: float = inf) -> bool:
+    async def _request_confirmations(self, max_left: int, seconds: float = inf) -> bool:
         """Request confirmations until at most ``max_left`` files remain.
 
         Stops early on timeout or on a placement change. Returns whether no waiting was needed.
