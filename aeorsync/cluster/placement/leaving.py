@@ -418,7 +418,7 @@ class Handover:
         self._confirmed.update(one.mark for one in confirmed)
         self._count(done, -1)
         self.deleted += len(done - confirmed)
-        self.problem = None if done else await bridge.run(self._obstacle, later[0])
+        self.problem = None if done else await bridge.run(self._unconfirmed_reason, later[0])
         if not done:
             await asyncio.sleep(RETRY_S)
         return not later
@@ -427,7 +427,7 @@ class Handover:
         self.files += sign * len(files)
         self.size += sign * sum(one.content.size for one in files)
 
-    def _obstacle(self, one: SurplusFile) -> str | None:
+    def _unconfirmed_reason(self, one: SurplusFile) -> str | None:
         """Return why a file is not confirmed; None if that is only a matter of time. Blocking."""
         path, share = from_key(one.key), self._placement.share(one.key)
         holders = self._placement.holders(path) or ()
