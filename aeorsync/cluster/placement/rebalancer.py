@@ -119,7 +119,7 @@ class Rebalancer:
         self._note_failed()
         if self._is_unchanged() and await bridge.run(self._lacks_still):
             return False  # another comparison would have the same result
-        (digest, before), owes = await bridge.run(self._reason)
+        (digest, before), owes = await bridge.run(self._read_placement_state)
         is_whole = digest == before
         if self._reported_digest not in {None, digest}:
             self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole)
@@ -143,7 +143,7 @@ class Rebalancer:
         """Whether the first files that were missing still are; clients may send them. Blocking."""
         return not any(is_stored_locally(self._repository, content) for content in self._last[1])
 
-    def _reason(self) -> tuple[tuple[str, str], bool]:
+    def _read_placement_state(self) -> tuple[tuple[str, str], bool]:
         """Return the placement digests, and whether content is known to be owed. Blocking."""
         return self._placement.begin(), self._placement.owes
 
