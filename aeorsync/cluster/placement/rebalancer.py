@@ -126,7 +126,7 @@ class Rebalancer:
             self.on_change(digest, self.moves)
         self._reported_digest = digest
         if not is_whole or owes:
-            if not await self._complete():
+            if not await self._fetch_assigned_content():
                 return False
             await bridge.run(self._placement.record_complete, digest, before)
             if not is_whole:
@@ -161,7 +161,7 @@ class Rebalancer:
         self._placement.failed = failed
         return True
 
-    async def _complete(self) -> bool:
+    async def _fetch_assigned_content(self) -> bool:
         """Fetch everything that belongs here; return whether nothing is missing any more."""
         owed = await bridge.run(lambda: self._placement.owed)
         if owed is not None:
@@ -197,7 +197,7 @@ class Rebalancer:
         for group in groups(found.lacking, _GROUP_BYTES):
             is_whole = await self._fetch_group(group) and is_whole
         # Compare again to cover the writes made in the meantime.
-        return is_whole and await self._complete()
+        return is_whole and await self._fetch_assigned_content()
 
     def _scan(self) -> SurveyResult:
         """Compare everything. Blocking."""
