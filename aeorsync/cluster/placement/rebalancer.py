@@ -263,7 +263,7 @@ class HistoryFetcher:
         graves = self._repository.head.graves
         if (digest, graves) == (self._digest, self._graves):
             return
-        lacking = await bridge.run(self._lacking)
+        lacking = await bridge.run(self._find_missing_contents)
         left, is_broken = len(lacking), False
         for group in groups(lacking):
             if await bridge.run(self._is_overtaken, digest):
@@ -286,7 +286,7 @@ class HistoryFetcher:
         self._digest, self._graves = digest, None if left else graves
         self._again_at = now() + PAST_PAUSE_S
 
-    def _lacking(self) -> list[Content]:
+    def _find_missing_contents(self) -> list[Content]:
         found: dict[Content, bytes] = {}
         if self._repository.store.room.is_short:
             return []
