@@ -150,7 +150,7 @@ class SpaceCheck:
         self.are_ours = False
         if sum(wanted.values()) <= spare and self._refused.isdisjoint(contents):
             return {}
-        needs = {c: self._need(c) for c in contents if c not in self._ours}
+        needs = {c: self._space_needed(c) for c in contents if c not in self._ours}
         found: dict[Content, str] = {}
         self.are_ours = True
         for content, need in sorted(needs.items(), key=lambda item: item[1]):
@@ -170,12 +170,12 @@ class SpaceCheck:
 
         Returns whether any file was rejected, in which case a retry without it may succeed.
         """
-        given_up = {c for c in contents if c not in self._ours and self._need(c)}
+        given_up = {c for c in contents if c not in self._ours and self._space_needed(c)}
         self._refused |= given_up
         self._repository.store.let_go(wanted)
         return bool(given_up)
 
-    def _need(self, content: Content) -> int:
+    def _space_needed(self, content: Content) -> int:
         lacking, are_pieces = self._repository.lacking([content])
         # While manifest pieces are missing, the sizes of the data chunks are not known.
         return len(lacking) if are_pieces else sum(lacking.values())
