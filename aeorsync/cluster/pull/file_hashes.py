@@ -88,7 +88,7 @@ class FileHashes:
         for track in self._tracks:
             if track.waiting and track.lock.acquire(blocking=False):
                 try:
-                    self._follow(track)
+                    self._hash_ready_chunks(track)
                 except CorruptError:
                     track.at = -1  # damaged since; reading the whole file finds out where
                     with self._lock:
@@ -116,7 +116,7 @@ class FileHashes:
             is_whole = track.size == track.content.size
             return is_whole and track.hasher.digest() == track.content.hash
 
-    def _follow(self, track: _HashState) -> None:
+    def _hash_ready_chunks(self, track: _HashState) -> None:
         while 0 <= track.at < len(track.names):
             name = track.names[track.at]
             plain = track.waiting.get(name)
