@@ -191,7 +191,7 @@ class _Push:
             root_hash=page.head.root.hex(),
             version=__version__,
             receipt=self._receipt,
-            knowledge=self._knowledge(page, known),
+            knowledge=self._knowledge_after_page(page, known),
             sync_paths=link.sync_paths,
             excludes=link.effective_excludes,
             kept_back=page.kept_back,
@@ -224,7 +224,7 @@ class _Push:
             missing |= lost
             sent.update(name for name in wanted if name not in lost)
 
-    def _knowledge(self, page: Page, known: Knowledge) -> Vector | None:
+    def _knowledge_after_page(self, page: Page, known: Knowledge) -> Vector | None:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
         context = self._context
         is_whole = self._records and not (self.report.is_partial or page.has_more)
