@@ -431,7 +431,7 @@ class PushReceiver:
         plan = await bridge.run(lambda: make_plan(repository, offer.parts, Filter.parse(*filters)))
         complete, lacking = await _complete(repository, plan, offer.missing)
         if lacking:
-            self._expect(sender, lacking)
+            self._record_expected_chunks(sender, lacking)
             return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
         items = [(item.key, item.entry) for item in complete.new_entries]
         applied = await bridge.await_result(repository.apply(items, sender))
@@ -477,7 +477,7 @@ class PushReceiver:
         await intake.store()
         return OfferedChunksReply(intake.stored, [name.hex() for name in intake.refused])
 
-    def _expect(self, sender: int, names: Sequence[bytes]) -> None:
+    def _record_expected_chunks(self, sender: int, names: Sequence[bytes]) -> None:
         self._expected.pop(sender, None)
         self._expected[sender] = frozenset(names)
         if len(self._expected) > limits.MAX_OFFERERS:
