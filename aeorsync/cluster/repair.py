@@ -190,7 +190,7 @@ class _Repair:
 
     # Comparing, in a thread
 
-    def _pairs(self, view: View) -> Iterator[tuple[Descent, LocalTree]]:
+    def _descents_with_trees(self, view: View) -> Iterator[tuple[Descent, LocalTree]]:
         """Yield each descent with our tree, in which a missing node raises `_LostNodeError`."""
         ours = self.context.repository.trees.ours(view.head)
         for descent, tree in zip((self.lives, self.graves), ours, strict=True):
@@ -198,14 +198,14 @@ class _Repair:
 
     def _begin(self) -> None:
         with self.context.repository.view() as view:
-            for descent, tree in self._pairs(view):
+            for descent, tree in self._descents_with_trees(view):
                 self._filter_differences(descent.begin(tree))
 
     def _compare(self, response: TreeNodesResponse) -> list[Item]:
         """Process the tree nodes of a response; return the peer's entries that differ."""
         found: list[Item] = []
         with self.context.repository.view() as view:
-            for descent, tree in self._pairs(view):
+            for descent, tree in self._descents_with_trees(view):
                 for name in filter(descent.wants, response.missing):
                     descent.forget(name)
                 for name, body in response.bodies.items():
