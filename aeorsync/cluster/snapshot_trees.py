@@ -95,7 +95,7 @@ class SnapshotTrees:
         self._is_alone = not self._source.peers()
         for root, name in wanted.items():
             try:
-                await self._complete(root)
+                await self._fetch_whole_tree(root)
             except AeorError as error:
                 _log.info("tree not complete yet", tree=name, reason=error.message)
                 is_whole = False
@@ -117,7 +117,7 @@ class SnapshotTrees:
                 kind.at(text).remove(repository)
         return {root: name for root, name in roots.items() if root.hex() not in whole}
 
-    async def _complete(self, root: bytes) -> None:
+    async def _fetch_whole_tree(self, root: bytes) -> None:
         descent = Descent(root)
         while names := descent.wanted(BATCH):
             began = asyncio.get_running_loop().time()
