@@ -122,7 +122,7 @@ class SnapshotTrees:
         while names := descent.wanted(BATCH):
             began = asyncio.get_running_loop().time()
             await self._fetch_nodes(descent, names)
-            contents = await bridge.run(self._enter, descent, names)
+            contents = await bridge.run(self._descend_local_nodes, descent, names)
             await self._fetch_files(contents)
             spent = asyncio.get_running_loop().time() - began
             await asyncio.sleep(min(spent, _MAX_PAUSE_S))
@@ -167,7 +167,7 @@ class SnapshotTrees:
             trees.regain(name, bodies[name])  # the stored copy is damaged
         trees.put(bodies)
 
-    def _enter(self, descent: Descent, names: Sequence[bytes]) -> list[Content]:
+    def _descend_local_nodes(self, descent: Descent, names: Sequence[bytes]) -> list[Content]:
         """Descend through tree nodes that are here; return the files that their entries need."""
         found: list[Content] = []
         with self._repository.view() as view:
