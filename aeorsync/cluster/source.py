@@ -179,10 +179,10 @@ class ContentFetcher:
         Each id maps to whether the chunk is to be stored after it arrives.
         """
         unasked = [name for name in dict.fromkeys(names) if name not in self._in_flight]
-        lacking = await bridge.run(self._lacking, unasked)
+        lacking = await bridge.run(self._find_missing_chunks, unasked)
         return {name: stays for name, stays in lacking.items() if name not in self._in_flight}
 
-    def _lacking(self, names: Iterable[bytes]) -> dict[bytes, bool]:
+    def _find_missing_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         repository = self._repository
         lacking = repository.borrowed.lacking(names)
         missing = repository.missing(lacking) if lacking else ()
