@@ -92,16 +92,16 @@ class Profiles:
     def ca_fingerprint_of(self, url: str) -> str | None:
         """Return the fingerprint of the CA that was trusted when logging in to a server."""
         kept = (one.cluster_ca for one in self.all() if one.url == url)
-        folder = self._authorities
+        folder = self._ca_directory
         return next((ca.stem for ca in kept if ca is not None and ca.parent == folder), None)
 
     def store_ca_certificate(self, fingerprint: str, certificate: str) -> Path:
         """Store a CA certificate for a login that trusts it, and return its path."""
-        if self._authorities is None:
+        if self._ca_directory is None:
             raise config_error(
                 f"no home folder is known to store the login in; set {HOME_VARIABLE}"
             )
-        file = self._authorities / f"{fingerprint}.pem"
+        file = self._ca_directory / f"{fingerprint}.pem"
         try:
             for folder in (file.parent.parent, file.parent):
                 durable.make_folders(folder, mode=0o700)
@@ -111,7 +111,7 @@ class Profiles:
         return file
 
     @property
-    def _authorities(self) -> Path | None:
+    def _ca_directory(self) -> Path | None:
         return None if self.file is None else self.file.parent.absolute() / "authorities"
 
     def remove(self, name: str) -> bool:
