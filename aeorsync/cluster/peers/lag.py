@@ -92,11 +92,11 @@ def pending_paths(
     return [
         path
         for path in paths
-        if not _pass(theirs, path) or (path not in ahead and not _pass(ours, path))
+        if not _passes_all_filters(theirs, path) or (path not in ahead and not _passes_all_filters(ours, path))
     ]
 
 
-def _pass(filters: Sequence[Filter], path: str) -> bool:
+def _passes_all_filters(filters: Sequence[Filter], path: str) -> bool:
     return all(one.is_everything or one.passes(path) for one in filters)
 
 
