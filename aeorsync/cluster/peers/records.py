@@ -474,7 +474,7 @@ def _parse_choice(name: str, words: type[E], text: str) -> E:
         raise BadRequestError(f"{name} must be one of {known}; nothing was changed") from error
 
 
-def _bandwidth(limit: int) -> int:
+def _validate_bandwidth(limit: int) -> int:
     if not 0 <= limit <= MAX_BANDWIDTH:
         raise BadRequestError(
             f"bandwidth_limit is in KB/s, 0 (no limit) to {MAX_BANDWIDTH}; nothing was changed"
@@ -490,7 +490,7 @@ _PARSERS: Final[dict[str, Callable[[Any], object]]] = {
     "direction": partial(_parse_choice, "direction", Direction),
     "enabled": bool,
     "compression": partial(_parse_choice, "compression", Encoding),
-    "bandwidth_limit": _bandwidth,
+    "bandwidth_limit": _validate_bandwidth,
 }
 
 
