@@ -154,13 +154,13 @@ class WriteRights:
 
     def for_incoming(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for incoming changes: pulls, and pushes from the peer."""
-        return _narrowed(
+        return _restrict_link_to_rights(
             link, self.writable_paths(link.peer_id), self.writable_paths(self._node_id)
         )
 
     def for_outgoing(self, link: LinkRecord) -> LinkRecord:
         """Return a link narrowed for pushes to the peer."""
-        return _narrowed(
+        return _restrict_link_to_rights(
             link, self.writable_paths(self._node_id), self.writable_paths(link.peer_id)
         )
 
@@ -174,7 +174,7 @@ WRITES_ALL: Final = WriteRights(0)
 
 
 @lru_cache(256)
-def _narrowed(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
+def _restrict_link_to_rights(link: LinkRecord, rights: Filters, others: Filters) -> LinkRecord:
     """Return a link that also has the filter ``rights``.
 
     ``rights`` are the writable paths of the sending node, and ``others`` those of the receiving
