@@ -166,7 +166,7 @@ class WriteRights:
 
     def narrow_scope(self, scope: PeerScope) -> PeerScope:
         """Return ``scope`` narrowed to the paths that this node may write."""
-        return _given(scope.sync_paths, scope.excludes, self.writable_paths(self._node_id))
+        return _scope_with_rights(scope.sync_paths, scope.excludes, self.writable_paths(self._node_id))
 
 
 WRITES_ALL: Final = WriteRights(0)
@@ -188,7 +188,7 @@ def _restrict_link_to_rights(link: LinkRecord, rights: Filters, others: Filters)
 
 
 @lru_cache(64)
-def _given(
+def _scope_with_rights(
     paths: tuple[str, ...] | None, excludes: tuple[str, ...] | None, rights: Filters
 ) -> PeerScope:
     if rights == EVERYTHING:
