@@ -54,7 +54,7 @@ def survey(
     """
     with repository.view() as view:
         roots = [view.head.root, view.head.graves, *kept_roots(repository)]
-        for entries in _steps(repository, roots):
+        for entries in _iter_entry_batches(repository, roots):
             yield _classify(repository, entries, find_missing=find_missing)
 
 
@@ -67,7 +67,7 @@ def all_files(
     """
     placement = repository.placement
     with repository.view() as view:
-        for entries in _steps(repository, [*roots, view.head.root]):
+        for entries in _iter_entry_batches(repository, [*roots, view.head.root]):
             files = [
                 SurplusFile(key, version.content)
                 for key, data in entries
@@ -90,7 +90,7 @@ def past_files(repository: Repository) -> Generator[list[SurplusFile], None, Non
     """
     placement = repository.placement
     with repository.view() as view:
-        for entries in _steps(repository, [view.head.root, view.head.graves]):
+        for entries in _iter_entry_batches(repository, [view.head.root, view.head.graves]):
             files = [
                 SurplusFile(key_of_path(key), version.content, is_past=True)
                 for key, data in entries
@@ -113,7 +113,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
     placement, since = repository.placement, kept_since(repository)
     with repository.view() as view:
         # A live path also holds a deleted file, if another version was written concurrently.
-        for entries in _steps(repository, [view.head.root, view.head.graves]):
+        for entries in _iter_entry_batches(repository, [view.head.root, view.head.graves]):
             wanted = {
                 version.content: key
                 for key, data in entries
@@ -134,7 +134,7 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
     return _is_complete(repository, content, _held(repository, [content]))
 
 
-def _steps(repository: Repository, waiting: list[bytes]) -> Iterator[list[tuple[bytes, bytes]]]:
+def _iter_entry_batches(repository: Repository, waiting: list[bytes]) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield the entries of the trees with some roots, those of `LEAVES` tree nodes at a time."""
     seen, leaves, entries = {EMPTY}, 0, list[tuple[bytes, bytes]]()
     while waiting:
