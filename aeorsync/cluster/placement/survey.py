@@ -72,7 +72,7 @@ def all_files(
                 SurplusFile(key, version.content)
                 for key, data in entries
                 if not (is_system_key(key) or placement.is_limited_at(key))
-                for version in _files(data)
+                for version in _versions_with_chunks(data)
                 if not version.deleted
             ]
             held = _held(repository, [one.content for one in files])
@@ -95,7 +95,7 @@ def past_files(repository: Repository) -> Generator[list[SurplusFile], None, Non
                 SurplusFile(key_of_path(key), version.content, is_past=True)
                 for key, data in entries
                 if not (is_system_key(key_of_path(key)) or placement.is_limited_at(key))
-                for version in _files(data)
+                for version in _versions_with_chunks(data)
                 if version.deleted
             ]
             held = _held(repository, [one.content for one in files])
@@ -118,7 +118,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
                 version.content: key
                 for key, data in entries
                 if placement.is_limited_at(key) and placement.keeps(key)
-                for version in _files(data)
+                for version in _versions_with_chunks(data)
                 if version.deleted
                 if version.updated
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
@@ -158,7 +158,7 @@ def _iter_entry_batches(repository: Repository, waiting: list[bytes]) -> Iterato
         yield entries
 
 
-def _files(data: bytes) -> list[Version]:
+def _versions_with_chunks(data: bytes) -> list[Version]:
     """Return the versions of an entry that have chunks, deleted ones included."""
     return [v for v in decode_entry(data).versions if v.kind == Kind.FILE and v.content.size]
 
@@ -173,7 +173,7 @@ def _classify(
         belongs = placement.keeps(key)
         if belongs and not find_missing:
             continue
-        for version in _files(data):
+        for version in _versions_with_chunks(data):
             if not belongs:
                 theirs[SurplusFile(key_of_path(key), version.content, version.deleted)] = None
             elif not version.deleted:
