@@ -75,7 +75,7 @@ def all_files(
                 for version in _versions_with_chunks(data)
                 if not version.deleted
             ]
-            held = _held(repository, [one.content for one in files])
+            held = _locally_held_chunks(repository, [one.content for one in files])
             yield [
                 one
                 for one in dict.fromkeys(files)
@@ -98,7 +98,7 @@ def past_files(repository: Repository) -> Generator[list[SurplusFile], None, Non
                 for version in _versions_with_chunks(data)
                 if version.deleted
             ]
-            held = _held(repository, [one.content for one in files])
+            held = _locally_held_chunks(repository, [one.content for one in files])
             yield [
                 one for one in dict.fromkeys(files) if _is_complete(repository, one.content, held)
             ]
@@ -123,7 +123,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
                 if version.updated
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
             }
-            held = _held(repository, [*wanted])
+            held = _locally_held_chunks(repository, [*wanted])
             yield {
                 one: key for one, key in wanted.items() if not _is_complete(repository, one, held)
             }
@@ -131,7 +131,7 @@ def lacking_past(repository: Repository) -> Generator[dict[Content, bytes], None
 
 def is_stored_locally(repository: Repository, content: Content) -> bool:
     """Whether all chunks of a file are on this node. Blocking."""
-    return _is_complete(repository, content, _held(repository, [content]))
+    return _is_complete(repository, content, _locally_held_chunks(repository, [content]))
 
 
 def _iter_entry_batches(repository: Repository, waiting: list[bytes]) -> Iterator[list[tuple[bytes, bytes]]]:
@@ -178,14 +178,14 @@ def _classify(
                 theirs[SurplusFile(key_of_path(key), version.content, version.deleted)] = None
             elif not version.deleted:
                 ours[version.content] = key
-    held = _held(repository, [*ours, *(spare.content for spare in theirs)])
+    held = _locally_held_chunks(repository, [*ours, *(spare.content for spare in theirs)])
     return SurveyResult(
         {one: key for one, key in ours.items() if not _is_complete(repository, one, held)},
         [spare for spare in theirs if _has_any_chunk(repository, spare.content, held)],
     )
 
 
-def _held(repository: Repository, contents: Sequence[Content]) -> set[bytes]:
+def _locally_held_chunks(repository: Repository, contents: Sequence[Content]) -> set[bytes]:
     """Return the chunks of files without a manifest that are here."""
     names = {name for one in contents if not one.depth for name, _ in references(one.refs)}
     return set(repository.store.chunk_sizes(names)) if names else set()
