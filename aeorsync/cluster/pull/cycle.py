@@ -168,7 +168,7 @@ async def run_cycle(
     report = before
     # While one page is applied, the files of the next are fetched, and the peer reads a third.
     pages = prefetch(_pages(context, cursor))
-    async with aclosing(prefetch(_completed(context, pages))) as taken:
+    async with aclosing(prefetch(_pages_with_content(context, pages))) as taken:
         async for page, plan, complete in taken:
             applied = await apply(context, complete.new_entries)
             report = report.with_page(complete, applied, plan.entries_sent)
@@ -195,7 +195,7 @@ async def _pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[Dif
         yield page
 
 
-async def _completed(
+async def _pages_with_content(
     context: PeerContext, pages: AsyncGenerator[DiffPage, None]
 ) -> AsyncGenerator[tuple[DiffPage, Plan, ApplicablePlan], None]:
     """Yield each page once its files are here, with its plan and the entries that can be applied.
