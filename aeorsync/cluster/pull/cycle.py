@@ -190,7 +190,7 @@ async def _pages(context: PeerContext, cursor: str | None) -> AsyncGenerator[Dif
     """Yield pages of the entries that changed at the peer since a cursor."""
     has_more = True
     while has_more:
-        page = await observe(context, cursor)
+        page = await fetch_diff_page(context, cursor)
         cursor, has_more = page.end.cursor, page.end.more
         yield page
 
@@ -221,7 +221,7 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
         context.state.known = mark(end.root_hash, end.knowledge)
 
 
-async def observe(context: PeerContext, cursor: str | None) -> DiffPage:
+async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     """Request the next page of the entries that changed at the peer."""
     remote, link = context.remote, context.link
     # The vector may only be learned by a node that takes everything the peer has.
