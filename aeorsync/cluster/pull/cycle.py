@@ -213,7 +213,7 @@ async def _pages_with_content(
 async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -> None:
     """Record the cursor of a fully applied page, and merge the peer's knowledge vector."""
     if end.cursor != cursor:
-        await bridge.run(record, context, end.cursor)
+        await bridge.run(save_cursor, context, end.cursor)
     if end.knowledge is not None and not (context.link.has_local_filter or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
         await bridge.run(context.repository.learn, dict(end.knowledge))
@@ -287,7 +287,7 @@ async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
     return applied
 
 
-def record(context: PeerContext, cursor: str) -> None:
+def save_cursor(context: PeerContext, cursor: str) -> None:
     """Store the cursor up to which this node has everything. Blocking; durable on return."""
     recorded = CursorRecord(
         node_id=context.link.peer_id,
