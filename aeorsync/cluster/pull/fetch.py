@@ -438,7 +438,7 @@ def find_bases(
         # A damaged manifest is found and reported by the chunk lookup.
         with suppress(CorruptError):
             if any(wanted.values()):
-                old, new = _data(repository, past), _data(repository, content)
+                old, new = _data_chunk_references(repository, past), _data_chunk_references(repository, content)
             elif content.depth == past.depth:
                 old, new = check_references(past.refs), check_references(content.refs)
             else:
@@ -447,7 +447,7 @@ def find_bases(
     return found
 
 
-def _data(repository: Repository, content: Content) -> list[Reference]:
+def _data_chunk_references(repository: Repository, content: Content) -> list[Reference]:
     some = islice(repository.references(content), _MAX_CHUNKS)
     return [(name, size) for _, name, size in some]
 
