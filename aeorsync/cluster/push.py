@@ -45,7 +45,7 @@ from aeorsync.cluster.pull.fetch import (
     FailedFiles,
     SpaceCheck,
     find_missing_that_fit,
-    groups,
+    group_by_size,
     receive,
     verify_contents,
 )
@@ -567,7 +567,7 @@ async def _complete(
     failed: FailedFiles = {}
     whole: list[Content] = []
     space = SpaceCheck(repository, plan.records)
-    for group in groups(plan.needed):
+    for group in group_by_size(plan.needed):
         found = await bridge.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
             return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_LACKING))

@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.cluster.placement.holdings import HISTORY_FETCHED_FOR, Holdings
 from aeorsync.cluster.placement.survey import SurveyResult, is_stored_locally, lacking_past, survey
-from aeorsync.cluster.pull.fetch import groups
+from aeorsync.cluster.pull.fetch import group_by_size
 from aeorsync.cluster.source import ContentFetcher
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Presence
@@ -194,7 +194,7 @@ class Rebalancer:
             self.moves = msgspec.structs.replace(self.moves, problem=_NO_SOURCE)
             return False
         is_whole = True
-        for group in groups(found.lacking, _GROUP_BYTES):
+        for group in group_by_size(found.lacking, _GROUP_BYTES):
             is_whole = await self._fetch_group(group) and is_whole
         # Compare again to cover the writes made in the meantime.
         return is_whole and await self._fetch_assigned_content()
@@ -265,7 +265,7 @@ class HistoryFetcher:
             return
         lacking = await bridge.run(self._find_missing_contents)
         left, is_broken = len(lacking), False
-        for group in groups(lacking):
+        for group in group_by_size(lacking):
             if await bridge.run(self._is_overtaken, digest):
                 return
             missing, problem = await self._source.fetch_files(group, is_own=True)

@@ -97,7 +97,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     failed: FailedFiles = {}
     space, progress = SpaceCheck(repository, ours), progress or Progress()
     after = sum(content.size for content in contents)
-    for group in groups(contents):
+    for group in group_by_size(contents):
         after -= sum(content.size for content in group)
         verified = {content for content in group if content in held}
         download = _GroupDownload(
@@ -117,7 +117,7 @@ async def fetch_manifests(
     Those that the peer does not have are fetched when somebody reads the file.
     """
     space = SpaceCheck(repository, contents)
-    for group in groups(contents):
+    for group in group_by_size(contents):
         download = _GroupDownload(repository, remote, group, space, set(group), {}, Progress())
         await download.run(needs_data=False)
 
@@ -412,7 +412,7 @@ async def verify_contents(repository: Repository, contents: list[Content]) -> Fa
             except CorruptError as error:
                 failed[content] = error.message
 
-    for group in groups(contents, VERIFY_BYTES):
+    for group in group_by_size(contents, VERIFY_BYTES):
         await bridge.run(check, group)
     return failed
 
@@ -452,7 +452,7 @@ def _data_chunk_references(repository: Repository, content: Content) -> list[Ref
     return [(name, size) for _, name, size in some]
 
 
-def groups(contents: Iterable[Content], max_bytes: int = _GROUP_BYTES) -> Iterator[list[Content]]:
+def group_by_size(contents: Iterable[Content], max_bytes: int = _GROUP_BYTES) -> Iterator[list[Content]]:
     """Split files into groups of at most ``max_bytes``; a larger file is its own group."""
     return batches(((content, content.size) for content in contents), max_bytes)
 
