@@ -210,11 +210,11 @@ def _to_incoming(
     if any(content.size > MAX_FILE for content in lacking):
         raise BadRequestError(f"the file is larger than {MAX_FILE} bytes")
     return IncomingEntry(
-        key, entry, tuple(lacking), _base(ours) if ours and lacking else None, held
+        key, entry, tuple(lacking), _delta_base(ours) if ours and lacking else None, held
     )
 
 
-def _base(entry: Entry) -> Content | None:
+def _delta_base(entry: Entry) -> Content | None:
     """Return the file that readers see at an entry, if it is large enough for deltas."""
     shown = contents_of([visible_versions(entry).winner])
     return next((content for content in shown if content.size >= MIN_SIZE), None)
