@@ -208,7 +208,7 @@ class _Push:
                 self._chunks = len(sent)
                 return reply
             if not sent:
-                context.progress.plan(await bridge.run(_files, page))
+                context.progress.plan(await bridge.run(_page_file_keys, page))
             if not (sent | missing).isdisjoint(wanted):
                 text = (
                     f"{link.address} requested chunks again that it was already sent; the "
@@ -341,7 +341,7 @@ def _read_batch(repository: Repository, names: Sequence[bytes]) -> _Batch:
     return batch
 
 
-def _files(page: Page) -> dict[Content, bytes]:
+def _page_file_keys(page: Page) -> dict[Content, bytes]:
     """Return the files of a page, each with one of its tree keys. Blocking."""
     entries = ((key, decode_entry(data)) for key, data in page.items)
     return {file: key for key, entry in entries for file in contents_of(entry.versions)}
