@@ -308,7 +308,7 @@ class _Push:
                     self._bytes += batch.bytes
                     reply = await remote.offer_chunks(header, batch.frames)
                     self._context.progress.record_transfer(batch.size, batch.bytes)
-                    lost.update(await bridge.run(_damaged, repository, reply))
+                    lost.update(await bridge.run(_check_rejected_chunks, repository, reply))
 
         await task_group(*(work() for _ in range(IN_FLIGHT)))
         return lost
@@ -347,7 +347,7 @@ def _page_file_keys(page: Page) -> dict[Content, bytes]:
     return {file: key for key, entry in entries for file in contents_of(entry.versions)}
 
 
-def _damaged(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
+def _check_rejected_chunks(repository: Repository, reply: OfferedChunksReply) -> list[bytes]:
     """Return the chunks that a peer rejected, and read each to detect local corruption."""
     names = _parse_chunk_ids(reply.refused)
     for name in names:
