@@ -429,7 +429,7 @@ class PushReceiver:
             return reply
         filters = policy.sync_paths, policy.excludes
         plan = await bridge.run(lambda: make_plan(repository, offer.parts, Filter.parse(*filters)))
-        complete, lacking = await _complete(repository, plan, offer.missing)
+        complete, lacking = await _split_applicable_plan(repository, plan, offer.missing)
         if lacking:
             self._record_expected_chunks(sender, lacking)
             return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
@@ -559,7 +559,7 @@ class _ChunkBuffer:
         self.stored += len(ready) - len(received.bad)
 
 
-async def _complete(
+async def _split_applicable_plan(
     repository: Repository, plan: Plan, missing: Collection[bytes]
 ) -> tuple[ApplicablePlan, list[bytes]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
