@@ -101,7 +101,7 @@ class ContentFetcher:
 
         for remote in self.peers():
             if left:
-                await _request(remote, [*left], take, "held")
+                await _request_chunks(remote, [*left], take, "held")
         return left
 
     async def close(self) -> None:
@@ -254,7 +254,7 @@ class ContentFetcher:
 
         # The peer must verify chunks that will be stored here, or that arrived damaged before.
         is_checked = not waiting.keys().isdisjoint(kept) or borrowed.were_damaged(waiting)
-        await _request(remote, [*waiting], take, "held" if is_checked else "own")
+        await _request_chunks(remote, [*waiting], take, "held" if is_checked else "own")
 
     def _store(self, chunks: Sequence[StoredChunk]) -> list[bytes]:
         """Store chunks, and return the ids of the valid ones. Blocking."""
@@ -274,7 +274,7 @@ class ContentFetcher:
                     future.set_result(came)
 
 
-async def _request(
+async def _request_chunks(
     remote: PeerClient,
     names: list[bytes],
     take: Callable[[list[StoredChunk]], Awaitable[None]],
