@@ -34,12 +34,12 @@ async def query_peers_for_response(
     and ``name`` is the client's id for the write. The ``remotes`` are closed afterwards.
     """
     path = f"/sync/commits/{owner.hex()}/{quote(name, safe='')}"
-    answers = await asyncio.gather(*(_ask(remote, path) for remote in remotes))
+    answers = await asyncio.gather(*(_fetch_peer_response(remote, path) for remote in remotes))
     found = zip(answers, (remote.address for remote in remotes), strict=True)
     return next((one for one in found if one[0] is not None), (None, None))
 
 
-async def _ask(remote: PeerClient, path: str) -> Answer | None:
+async def _fetch_peer_response(remote: PeerClient, path: str) -> Answer | None:
     try:
         return await _read_response(remote, Request("GET", path))
     except AeorError:  # the peer has no response, lacks this route, or is unreachable
