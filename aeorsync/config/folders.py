@@ -192,7 +192,7 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
     before = decode_text(file.read_bytes()) if file.exists() else ""
     wanted = tomllib.loads(before)
     tables = wanted.setdefault("sync", [])
-    lines = [f"{key} = {_quoted(word)}" for key, word in words.items()]
+    lines = [f"{key} = {_quote_toml_string(word)}" for key, word in words.items()]
     end = "\r\n" if "\r\n" in before else "\n"
     if number < len(tables):
         tables[number].update(words)
@@ -255,14 +255,14 @@ def _update_table(text: str, number: int, words: Mapping[str, str], end: str) ->
             rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TOML_STRING}([^\r\n]*)", table
         ):
             at, indent = found.start(), found[1]
-            line, rest = f"{indent}{found[2]}{_quoted(word)}{found[3]}", table[found.end() :]
+            line, rest = f"{indent}{found[2]}{_quote_toml_string(word)}{found[3]}", table[found.end() :]
         else:
-            line, rest = f"{end}{indent}{key} = {_quoted(word)}", table[at:]
+            line, rest = f"{end}{indent}{key} = {_quote_toml_string(word)}", table[at:]
         table, at = table[:at] + line + rest, at + len(line)
     return text[:start] + table + text[stop:]
 
 
-def _quoted(text: str) -> str:
+def _quote_toml_string(text: str) -> str:
     """Return a string as a TOML basic string."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
