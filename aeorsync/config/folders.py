@@ -255,7 +255,10 @@ def _update_table(text: str, number: int, words: Mapping[str, str], end: str) ->
             rf"(?m)^([ \t]*)({key}[ \t]*=[ \t]*){_TOML_STRING}([^\r\n]*)", table
         ):
             at, indent = found.start(), found[1]
-            line, rest = f"{indent}{found[2]}{_quote_toml_string(word)}{found[3]}", table[found.end() :]
+            line, rest = (
+                f"{indent}{found[2]}{_quote_toml_string(word)}{found[3]}",
+                table[found.end() :],
+            )
         else:
             line, rest = f"{end}{indent}{key} = {_quote_toml_string(word)}", table[at:]
         table, at = table[:at] + line + rest, at + len(line)
@@ -315,7 +318,7 @@ def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
 
 def _folder_from_table(table: Mapping[str, object], origin: str) -> SyncFolder:
     for key, value in table.items():
-        _check(key, value, origin)
+        _validate_setting(key, value, origin)
     for key in ("local", "remote"):
         if key not in table:
             raise config_error(f"{origin}: {key} is missing")
@@ -346,7 +349,7 @@ def _folder_from_table(table: Mapping[str, object], origin: str) -> SyncFolder:
     )
 
 
-def _check(key: str, value: object, origin: str) -> None:
+def _validate_setting(key: str, value: object, origin: str) -> None:
     """Reject an unknown key or a value of the wrong type."""
     if key not in KEYS:
         raise config_error(f"{origin}: {unknown_name_message('setting', key, KEYS)}")

@@ -92,7 +92,8 @@ def pending_paths(
     return [
         path
         for path in paths
-        if not _passes_all_filters(theirs, path) or (path not in ahead and not _passes_all_filters(ours, path))
+        if not _passes_all_filters(theirs, path)
+        or (path not in ahead and not _passes_all_filters(ours, path))
     ]
 
 

@@ -166,7 +166,9 @@ class WriteRights:
 
     def narrow_scope(self, scope: PeerScope) -> PeerScope:
         """Return ``scope`` narrowed to the paths that this node may write."""
-        return _scope_with_rights(scope.sync_paths, scope.excludes, self.writable_paths(self._node_id))
+        return _scope_with_rights(
+            scope.sync_paths, scope.excludes, self.writable_paths(self._node_id)
+        )
 
 
 WRITES_ALL: Final = WriteRights(0)

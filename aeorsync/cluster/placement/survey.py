@@ -134,7 +134,9 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
     return _is_complete(repository, content, _locally_held_chunks(repository, [content]))
 
 
-def _iter_entry_batches(repository: Repository, waiting: list[bytes]) -> Iterator[list[tuple[bytes, bytes]]]:
+def _iter_entry_batches(
+    repository: Repository, waiting: list[bytes]
+) -> Iterator[list[tuple[bytes, bytes]]]:
     """Yield the entries of the trees with some roots, those of `LEAVES` tree nodes at a time."""
     seen, leaves, entries = {EMPTY}, 0, list[tuple[bytes, bytes]]()
     while waiting:

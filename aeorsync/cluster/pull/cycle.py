@@ -307,4 +307,8 @@ async def recorded_cursor(context: PeerContext) -> str | None:
     if recorded is None:
         recorded = await bridge.run(LinkStore(context.repository).cursor, context.link)
         context.state.recorded = recorded
-    return recorded.cursor if recorded and recorded.can_resume(context.link, context.database) else None
+    return (
+        recorded.cursor
+        if recorded and recorded.can_resume(context.link, context.database)
+        else None
+    )

@@ -438,7 +438,10 @@ def find_bases(
         # A damaged manifest is found and reported by the chunk lookup.
         with suppress(CorruptError):
             if any(wanted.values()):
-                old, new = _data_chunk_references(repository, past), _data_chunk_references(repository, content)
+                old, new = (
+                    _data_chunk_references(repository, past),
+                    _data_chunk_references(repository, content),
+                )
             elif content.depth == past.depth:
                 old, new = check_references(past.refs), check_references(content.refs)
             else:
@@ -452,7 +455,9 @@ def _data_chunk_references(repository: Repository, content: Content) -> list[Ref
     return [(name, size) for _, name, size in some]
 
 
-def group_by_size(contents: Iterable[Content], max_bytes: int = _GROUP_BYTES) -> Iterator[list[Content]]:
+def group_by_size(
+    contents: Iterable[Content], max_bytes: int = _GROUP_BYTES
+) -> Iterator[list[Content]]:
     """Split files into groups of at most ``max_bytes``; a larger file is its own group."""
     return batches(((content, content.size) for content in contents), max_bytes)
 
