@@ -229,14 +229,14 @@ class _ExportSource:
         """Return a verified chunk of a file. A remote chunk must already have been borrowed."""
         found = self.repository.store.peek([name])
         if not found and is_placed:
-            found = self._borrowed(name)
+            found = self._read_borrowed_chunk(name)
             if not found:
                 raise _stored_elsewhere_error(key)
         if not (found and is_sound(found[0])):
             raise CorruptError(f"chunk {name.hex()} is missing or damaged")
         return found[0]
 
-    def _borrowed(self, name: bytes) -> list[StoredChunk]:
+    def _read_borrowed_chunk(self, name: bytes) -> list[StoredChunk]:
         """Return a chunk from another node, retrying once if it arrived damaged."""
         borrowed = self.repository.borrowed
         found = borrowed.chunks([name])
