@@ -184,7 +184,7 @@ class _ExportSource:
         for key, data in self._items(EMPTY, tree):
             for content in _live_files(decode_entry(data)):
                 with _with_path_in_errors(key):
-                    for name in self._needed(key, content):
+                    for name in self._list_required_chunks(key, content):
                         self.catalog.add(name)
             self.progress("base", 0, 0)
 
@@ -213,7 +213,7 @@ class _ExportSource:
         )
 
     def _chunks(self, key: bytes, content: Content) -> Iterator[StoredChunk]:
-        names = self._needed(key, content)
+        names = self._list_required_chunks(key, content)
         is_placed = self.repository.placement.is_limited_at(key)
         while some := list(islice(names, _CHUNKS)):
             if is_placed:
@@ -246,7 +246,7 @@ class _ExportSource:
             found = borrowed.chunks([name])
         return found
 
-    def _needed(self, key: bytes, content: Content) -> Iterator[bytes]:
+    def _list_required_chunks(self, key: bytes, content: Content) -> Iterator[bytes]:
         """Yield the ids of a file's manifest pieces, then of its data chunks."""
         is_placed = self.repository.placement.is_limited_at(key)
 
