@@ -118,7 +118,7 @@ class _Import:
             elif kind is Frame.ENTRIES:
                 items = _parse(payload)
                 entries += len(items)
-                skipped += sum(not self._takes(key) for key, _ in items)
+                skipped += sum(not self._should_import(key) for key, _ in items)
                 self._check_stamps(items)
                 for item in items:
                     self.affected_purges |= {one.id: one for one in purges_of(self.purges, *item)}
@@ -126,7 +126,7 @@ class _Import:
                 raise BadRequestError("the file does not hold what its end says")
         return Imported(header, entries, 0 if self.system else skipped)
 
-    def _takes(self, key: bytes) -> bool:
+    def _should_import(self, key: bytes) -> bool:
         return self.system or not is_system_key(key)
 
     def _check_stamps(self, items: list[tuple[bytes, Entry]]) -> None:
@@ -146,7 +146,7 @@ class _Import:
                 yield [
                     (key, rest)
                     for key, entry in _parse(payload)
-                    if self._takes(key)
+                    if self._should_import(key)
                     and (rest := without_purged(purges, key, entry, self.before))
                 ]
 
