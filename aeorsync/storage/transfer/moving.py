@@ -98,7 +98,7 @@ class Move:
                 text = "the node was changed while it was copied; stop it, and run this again"
                 raise BusyError(text)
             if not self._is_complete:
-                rest, origin = self._rest(), ARRIVING.read(self._target) or ""
+                rest, origin = self._build_target_metadata(), ARRIVING.read(self._target) or ""
                 self._target.take_over(rest)
                 if not self._has_arrived(rest):
                     ARRIVING.write(self._target, origin)
@@ -141,7 +141,7 @@ class Move:
             " nothing was changed. Go on with one of them"
         )
 
-    def _rest(self) -> Metadata:
+    def _build_target_metadata(self) -> Metadata:
         rest = self._source.metadata()
         notes = {name: value for name, value in rest.notes.items() if name[0] != MOVE}
         notes[ARRIVED.key] = ARRIVED.form.encode(rest.head)
