@@ -245,7 +245,7 @@ class _Repair:
         if body is None or self.report.regained >= _MAX_LOST:
             text = f"{lost.message}, and {self.context.link.address} does not hold it"
             raise CorruptError(text) from lost
-        await bridge.run(self.context.repository.trees.regain, lost.name, body)
+        await bridge.run(self.context.repository.trees.repair_node, lost.name, body)
         self.report.regained += 1
 
 

@@ -164,7 +164,7 @@ class SnapshotTrees:
     def _store_nodes(self, bodies: dict[bytes, bytes]) -> None:
         trees = self._repository.trees
         for name in bodies.keys() - trees.missing(bodies):
-            trees.regain(name, bodies[name])  # the stored copy is damaged
+            trees.repair_node(name, bodies[name])  # the stored copy is damaged
         trees.put(bodies)
 
     def _descend_local_nodes(self, descent: Descent, names: Sequence[bytes]) -> list[Content]:

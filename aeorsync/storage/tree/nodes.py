@@ -60,7 +60,7 @@ class Trees:
         """Add checked tree nodes that belong to no head; durable on return."""
         self._store.put_nodes(nodes)
 
-    def regain(self, name: bytes, body: bytes) -> None:
+    def repair_node(self, name: bytes, body: bytes) -> None:
         """Replace a damaged or lost node of a local tree; durable on return.
 
         Raises `CorruptError`, without changing anything, if the bytes do not match the id.

@@ -179,6 +179,6 @@ def test_repaired_tree_node_is_retained_for_its_snapshot(tmp_path: Path) -> None
         shared = tree_nodes(node, kept.trees[0]) & tree_nodes(node, node.head.root)
         assert shared
         for name in shared:  # damaged on the disk, and brought back from a peer
-            node.trees.regain(name, node.store.node(name))
+            node.trees.repair_node(name, node.store.node(name))
         churn(node, 3)
         assert past(node, kept.trees) == expected
