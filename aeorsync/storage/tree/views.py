@@ -73,7 +73,7 @@ class NodeCache:
             node = decode_node(body)
             known = node, _size(node, body)
         with self._lock:
-            self._hold(name, *known)
+            self._cache_node(name, *known)
         return known[0]
 
     def read_once(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
@@ -99,7 +99,7 @@ class NodeCache:
         """Add the nodes of an edited tree, which the next readers need."""
         with self._lock:
             for name, node in made.nodes.items():
-                self._hold(name, node, _size(node, made.made[name]))
+                self._cache_node(name, node, _size(node, made.made[name]))
 
     @property
     def held(self) -> int:
@@ -123,7 +123,7 @@ class NodeCache:
             if self.held > self._most // 4:
                 self._new, self._old = _Generation(), self._new
 
-    def _hold(self, name: bytes, node: Node, size: int) -> None:
+    def _cache_node(self, name: bytes, node: Node, size: int) -> None:
         """Cache a node. The caller holds the lock."""
         if self._new.size + size > self._most // 2:
             self._new, self._old = _Generation(), self._new
