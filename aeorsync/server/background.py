@@ -212,7 +212,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 last_trim = node.wall.monotonic()
                 node.repository.rest()
                 node.files.sorted_folders.rest()
-                node.files.told.tidy()
+                node.files.told.close_expired()
                 resources.release_memory()
             for item in due_items(
                 node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval

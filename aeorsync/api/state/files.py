@@ -56,8 +56,8 @@ class Files:
 
     def _release_views(self, seq: int) -> None:
         """Close older views that are not essential. Their readers start over."""
-        self.told.tidy(seq)
-        self.compared.tidy(seq)
+        self.told.close_expired(seq)
+        self.compared.close_expired(seq)
 
 
 class Authors:

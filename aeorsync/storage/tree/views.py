@@ -388,7 +388,7 @@ class PinnedViews:
             self._views[seq] = self._monotonic() + self._hold_s, view
         if same is not None:
             same.close()
-        self.tidy()
+        self.close_expired()
 
     def touch(self, head: Head) -> bool:
         """Reset the expiry time of a head's view. Return False if the view is closed."""
@@ -406,7 +406,7 @@ class PinnedViews:
             heads = [view.head for _, view in self._views.values()]
         return next((head for head in heads if is_it(head.root)), None)
 
-    def tidy(self, before: int = 0) -> None:
+    def close_expired(self, before: int = 0) -> None:
         """Close expired views, and the views of heads with a seq below ``before``."""
         now = self._monotonic()
         with self._lock:

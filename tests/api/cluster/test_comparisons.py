@@ -96,5 +96,5 @@ def test_pinned_trees_are_limited_in_number_and_expire(
     left = [repository.trees.bodies(told[-2:], most).rest for most in (1, 1 << 20)]
     assert left == [told[-1:], []]
     call.here.wait(20_000)
-    shelf.tidy()
+    shelf.close_expired()
     assert missing() == set(told)

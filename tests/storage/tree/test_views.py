@@ -40,10 +40,10 @@ def test_pinned_tree_is_kept_while_it_is_touched(node: Repository) -> None:
     for _ in range(3):
         clock.now += 8_000
         assert shelf.touch(head)
-        shelf.tidy()
+        shelf.close_expired()
         assert is_kept(node, root)
     clock.now += 11_000
-    shelf.tidy()
+    shelf.close_expired()
     assert not shelf.touch(head)
     assert shelf.find(lambda name: name == root) is None
     assert not is_kept(node, root)
@@ -58,7 +58,7 @@ def test_pinned_tree_is_released_early_when_far_behind_or_on_request(node: Repos
     third = shown(node, shelf, "3")
     assert not is_kept(node, first)
     assert shelf.find(lambda name: name == second) is not None
-    shelf.tidy(before=node.head.seq)
+    shelf.close_expired(before=node.head.seq)
     assert shelf.find(lambda name: name in {second, third}) is None
     assert node.store.pins.oldest() is None
 
