@@ -44,7 +44,7 @@ class DeltaEncoder:
         except CorruptError:
             return None
         found = [held for held in self._repository.stored_chunks(bases) if held.id != chunk.id]
-        base, names = _joined(found)
+        base, names = _concatenate_chunks(found)
         delta = make_delta(plain, base) if names else None
         if delta is None or len(delta) > len(chunk.data) // 2:
             self._vain += 1
@@ -65,7 +65,7 @@ def apply_deltas(repository: Repository, chunks: Sequence[Chunk | Delta]) -> lis
 
 
 def _reconstruct_chunk(repository: Repository, delta: Delta) -> StoredChunk:
-    base, names = _joined(repository.stored_chunks(delta.bases))
+    base, names = _concatenate_chunks(repository.stored_chunks(delta.bases))
     try:
         if names == delta.bases:
             return pack(delta.id, apply_delta(delta.stored, base, delta.size))
@@ -74,7 +74,7 @@ def _reconstruct_chunk(repository: Repository, delta: Delta) -> StoredChunk:
     return StoredChunk(delta.id, PLAIN, 0, b"")
 
 
-def _joined(found: Sequence[StoredChunk]) -> tuple[bytes, tuple[bytes, ...]]:
+def _concatenate_chunks(found: Sequence[StoredChunk]) -> tuple[bytes, tuple[bytes, ...]]:
     """Return the concatenated bytes and the ids of the given chunks, skipping damaged ones."""
     parts: list[bytes | memoryview] = []
     names: list[bytes] = []
