@@ -50,7 +50,7 @@ log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Exported:
+class ExportResult:
     """Number of entries and chunks in an archive, and its size in bytes."""
 
     entries: int
@@ -75,7 +75,7 @@ def export(
     snapshot: str | None = None,
     base: str | None = None,
     progress: Progress = quiet,
-) -> Exported:
+) -> ExportResult:
     """Write the current tree or a snapshot's tree to a new file; durable on return.
 
     ``snapshot`` is a name or id, or None for the current tree and its tombstones. If ``base`` is
@@ -91,7 +91,7 @@ def export(
             for data in source.archive(now_ms, snapshot, base):
                 writer.write(data)
         size = writer.finish()
-    return Exported(source.entries, source.chunks, size, source.forgotten)
+    return ExportResult(source.entries, source.chunks, size, source.forgotten)
 
 
 def stream(
