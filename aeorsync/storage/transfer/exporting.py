@@ -116,7 +116,7 @@ def stream(
             log.warning("a patch lacks deletions that are forgotten", count=source.forgotten)
 
 
-def _find(repository: Repository, name: str) -> _Tree:
+def _find_tree(repository: Repository, name: str) -> _Tree:
     if name.lower() == repository.head.root.hex():
         return _Tree("current", repository.head.root, is_now=True)
     known = snapshots(repository)
@@ -151,11 +151,11 @@ class _ExportSource:
         """Yield the header, and then pages of entries, each after the chunks that it needs."""
         head = self.view.head
         target = (
-            _find(self.repository, snapshot)
+            _find_tree(self.repository, snapshot)
             if snapshot
             else _Tree("current", head.root, is_now=True)
         )
-        below = _find(self.repository, base) if base else _Tree("", EMPTY)
+        below = _find_tree(self.repository, base) if base else _Tree("", EMPTY)
         header = Header(
             format=FORMAT,
             created=now_ms,
