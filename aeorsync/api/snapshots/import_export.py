@@ -41,7 +41,7 @@ from aeorsync.storage.snapshots import restore
 from aeorsync.storage.snapshots.restore import RestoreResult
 from aeorsync.storage.store.disk_space import refused
 from aeorsync.storage.transfer import exporting
-from aeorsync.storage.transfer.importing import Imported, import_archive
+from aeorsync.storage.transfer.importing import ImportResult, import_archive
 from aeorsync.wire import limits
 
 FOLDER: Final = "incoming"
@@ -265,7 +265,7 @@ async def _receive(call: Call, path: Path) -> None:
         await bridge.run_shielded(file.close)  # flushes, which may fail on a full disk
 
 
-def _import(node: Node, path: Path, *, system: bool) -> Imported:
+def _import(node: Node, path: Path, *, system: bool) -> ImportResult:
     try:
         return import_archive(node.repository, path, system=system)
     except BadRequestError as error:

@@ -49,7 +49,7 @@ _IMPORTED = "an import has brought its bytes again"
 
 
 @dataclass(frozen=True, slots=True)
-class Imported:
+class ImportResult:
     """The result of an import."""
 
     header: Header
@@ -65,7 +65,7 @@ def import_archive(
     *,
     system: bool = False,
     progress: Progress = quiet,
-) -> Imported:
+) -> ImportResult:
     """Merge the entries of an archive into a repository; durable on return.
 
     With ``system``, API keys and the other records of the system namespace are also imported.
@@ -102,7 +102,7 @@ class _Import:
     # The purges that cover a version in the archive, by id.
     affected_purges: dict[str, Purge] = field(default_factory=dict)
 
-    def verify(self) -> Imported:
+    def verify(self) -> ImportResult:
         """Check the whole archive, and record the positions of its chunks."""
         header = Header(0, 0, 0, b"", "")
         entries = chunks = skipped = 0
@@ -124,7 +124,7 @@ class _Import:
                     self.affected_purges |= {one.id: one for one in purges_of(self.purges, *item)}
             elif kind is Frame.END and payload != msgspec.msgpack.encode(End(entries, chunks)):
                 raise BadRequestError("the file does not hold what its end says")
-        return Imported(header, entries, 0 if self.system else skipped)
+        return ImportResult(header, entries, 0 if self.system else skipped)
 
     def _should_import(self, key: bytes) -> bool:
         return self.system or not is_system_key(key)
@@ -175,14 +175,14 @@ class _Import:
                 self.repository.receive(batch)
                 batch, size = [], 0
 
-    def apply(self, found: Imported) -> Imported:
+    def apply(self, found: ImportResult) -> ImportResult:
         """Merge the entries, with one commit per page."""
         changed = conflicts = 0
         for page in self._pages("applying"):
             applied = self.repository.apply(page, 0).result()
             changed += applied.changed
             conflicts += applied.conflicts
-        return Imported(found.header, found.entries, found.skipped, changed, conflicts)
+        return ImportResult(found.header, found.entries, found.skipped, changed, conflicts)
 
 
 class _ArchiveChunkSource:
