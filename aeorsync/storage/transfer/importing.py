@@ -112,7 +112,7 @@ class _Import:
                 header = self.archive.parse_header(payload)
             elif kind is Frame.CHUNK:
                 chunk = StoredChunk(*parse_chunk(payload))
-                _check(chunk)
+                _verify_chunk(chunk)
                 self.catalog.add(chunk.id, at, len(payload))
                 chunks += 1
             elif kind is Frame.ENTRIES:
@@ -207,7 +207,7 @@ class _ArchiveChunkSource:
         """See `ChunkSource`."""
 
 
-def _check(chunk: StoredChunk) -> None:
+def _verify_chunk(chunk: StoredChunk) -> None:
     try:
         unpack(chunk)
     except CorruptError as error:

@@ -475,7 +475,7 @@ def read_export(data: bytes) -> object:
                 if kind is framing.Kind.HEADER:
                     reader.parse_header(payload)
                 elif kind is framing.Kind.CHUNK:
-                    importing._check(StoredChunk(*framing.parse_chunk(payload)))
+                    importing._verify_chunk(StoredChunk(*framing.parse_chunk(payload)))
                 elif kind is framing.Kind.ENTRIES:
                     importing._parse(payload)
     return None
