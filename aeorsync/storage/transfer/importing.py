@@ -160,7 +160,7 @@ class _Import:
                         try:
                             reader.check_content(content)
                         except CorruptError as error:
-                            raise _incomplete(key, header, error) from error
+                            raise _incomplete_archive_error(key, header, error) from error
 
     def store_chunks(self) -> None:
         """Store the chunks that this node does not hold."""
@@ -251,7 +251,7 @@ def _new_contents(ours: Entry | None, theirs: Entry) -> list[Content]:
     ]
 
 
-def _incomplete(key: bytes, header: Header, error: CorruptError) -> CorruptError:
+def _incomplete_archive_error(key: bytes, header: Header, error: CorruptError) -> CorruptError:
     text = (
         f"{format_tree_key(key)} cannot be had from this file: {error.message}; nothing was "
         "changed"
