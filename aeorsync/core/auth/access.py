@@ -161,13 +161,13 @@ class Rules:
             return self.known[path]
         known, flags = self._last[0]
         if known != path or not path:
-            flags = self._decide(path)
+            flags = self._compute_allowed_ops(path)
             self._last[0] = path, flags
             if self.known is not None:
                 self.known[path] = flags
         return flags
 
-    def _decide(self, path: str) -> frozenset[Op]:
+    def _compute_allowed_ops(self, path: str) -> frozenset[Op]:
         nfc_path = composed(path)
         rule = next((rule for rule in self.rules if rule.matches(path, nfc_path)), None)
         flags = frozenset() if rule is None else rule.flags
