@@ -189,7 +189,7 @@ async def _search_all_nodes(
         search_request.folder,
         search_request.looks,
         search_request.limit,
-        search_request.access.stated,
+        search_request.access.rule_lists,
     )
 
     async def here() -> SearchReply:

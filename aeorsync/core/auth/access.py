@@ -340,7 +340,7 @@ class Access:
         return not self.is_nobody and all(rules.may_inside(folder, op) for rules in self.layers)
 
     @property
-    def stated(self) -> list[list[dict[str, str]]]:
+    def rule_lists(self) -> list[list[dict[str, str]]]:
         """The rule lists in the format of API keys: each rule maps a glob to its flags."""
         return [
             [{rule.glob.text: format_flags(rule.flags)} for rule in rules.rules]

@@ -91,10 +91,10 @@ def test_invalid_flags_are_rejected(flags: str) -> None:
 def test_access_round_trips_through_its_stated_rules() -> None:
     layers = [[("/a/**", "crudl---"), ("!/b", "-r------")], [("**", "-r--l---")]]
     access = Access.of(layers)
-    told = [[pair for rule in layer for pair in rule.items()] for layer in access.stated]
+    told = [[pair for rule in layer for pair in rule.items()] for layer in access.rule_lists]
     assert told == layers
     assert Access.of(told).digest == access.digest
-    assert EVERYTHING.stated == []
+    assert EVERYTHING.rule_lists == []
 
 
 def test_each_rule_is_evaluated_once_per_path() -> None:
