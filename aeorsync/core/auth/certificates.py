@@ -112,7 +112,7 @@ class CertificateAuthority:
         new key is dated after that second even if a clock is wrong.
         """
         at = _seconds(now)
-        return self._issued(
+        return self._issue_certificate(
             _key(secret), Serial(node_id, max(at, revoked_until + 1), at), names, now
         )
 
@@ -130,7 +130,7 @@ class CertificateAuthority:
             at = shown.serial.signed + 1
         # After a restart, only the certificate records the names by which callers reached the
         # node.
-        return self._issued(key, shown.serial._replace(signed=at), (*names, *shown.names), now)
+        return self._issue_certificate(key, shown.serial._replace(signed=at), (*names, *shown.names), now)
 
     def read(self, pem: bytes) -> NodeCertificate:
         """Return a certificate that this authority signed, with its key.
@@ -147,7 +147,7 @@ class CertificateAuthority:
             raise ValueError("the key is not that of the certificate")
         return _to_node_certificate(pem, certificate)
 
-    def _issued(
+    def _issue_certificate(
         self,
         key: ec.EllipticCurvePrivateKey,
         serial: Serial,
