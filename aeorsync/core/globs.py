@@ -205,10 +205,10 @@ class _Reader:
         while self._at < len(self._text):
             if depth and self._peek() in {b",", b"}"}:
                 break
-            found.append(self._symbol(depth))
+            found.append(self._read_symbol(depth))
         return found
 
-    def _symbol(self, depth: int) -> bytes | _Choice:
+    def _read_symbol(self, depth: int) -> bytes | _Choice:
         match byte := self._next():
             case b"*":
                 return self._stars()
