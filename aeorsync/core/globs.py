@@ -211,7 +211,7 @@ class _Reader:
     def _read_symbol(self, depth: int) -> bytes | _Choice:
         match byte := self._next():
             case b"*":
-                return self._stars()
+                return self._read_stars()
             case b"[":
                 return self._class()
             case b"{":
@@ -221,7 +221,7 @@ class _Reader:
             case _:
                 return _literal(self._next() if byte == b"\\" else byte)
 
-    def _stars(self) -> bytes:
+    def _read_stars(self) -> bytes:
         if self._peek() != b"*":
             return _STAR
         self._at += 1
