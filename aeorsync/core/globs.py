@@ -213,7 +213,7 @@ class _Reader:
             case b"*":
                 return self._read_stars()
             case b"[":
-                return self._class()
+                return self._read_char_class()
             case b"{":
                 return self._choice(depth + 1)
             case b"?":
@@ -229,7 +229,7 @@ class _Reader:
             raise BadRequestError("A glob has three stars in a row.")
         return _STARS
 
-    def _class(self) -> bytes:
+    def _read_char_class(self) -> bytes:
         is_negated = self._peek() in {b"!", b"^"}
         self._at += is_negated
         members: set[int] = set()
