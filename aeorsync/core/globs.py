@@ -215,7 +215,7 @@ class _Reader:
             case b"[":
                 return self._read_char_class()
             case b"{":
-                return self._choice(depth + 1)
+                return self._read_brace_group(depth + 1)
             case b"?":
                 return _ONE_BYTE
             case _:
@@ -254,7 +254,7 @@ class _Reader:
             raise BadRequestError("A character range in a glob is reversed.")
         return range(first[0], last[0] + 1)
 
-    def _choice(self, depth: int) -> _Choice:
+    def _read_brace_group(self, depth: int) -> _Choice:
         if depth > MAX_NESTING:
             raise BadRequestError(f"A glob has more than {MAX_NESTING} nested braces.")
         alternatives = [self.sequence(depth)]
