@@ -119,7 +119,7 @@ def make_map(
     if gone := sorted(layout.held.keys() & failed):
         layout = deepcopy(layout)
         for node_id in gone:
-            layout.take_out(node_id)
+            layout.remove_node(node_id)
     return PlacementMap(tuple(map(tuple, layout.holders)))
 
 
@@ -169,14 +169,14 @@ class _Layout:
 
     def leave(self, node_id: int) -> None:
         """Remove a node permanently and rebalance the others."""
-        self.take_out(node_id)
+        self.remove_node(node_id)
         for zone in dict.fromkeys(self._zones[one] for one in self.held):
             inside = [one for one in self.held if self._zones[one] == zone]
             while self._fill(min(inside, key=lambda one: (len(self.held[one]), one))):
                 pass
         self._share_ownership()
 
-    def take_out(self, node_id: int) -> None:
+    def remove_node(self, node_id: int) -> None:
         """Remove a node and reassign its partitions. Nothing else moves."""
         for partition in sorted(self.held.pop(node_id)):
             self.holders[partition].remove(node_id)
