@@ -164,7 +164,7 @@ class _Layout:
             elif opens_zone and (twins := self._holders_sharing_zone(holders)):
                 fullest = max(twins, key=lambda one: (len(self.held[one]), one))
                 self._move(partition, fullest, node_id)
-        self._fill(node_id)
+        self._move_copies_to(node_id)
         self._share_ownership()
 
     def leave(self, node_id: int) -> None:
@@ -172,7 +172,7 @@ class _Layout:
         self.remove_node(node_id)
         for zone in dict.fromkeys(self._zones[one] for one in self.held):
             inside = [one for one in self.held if self._zones[one] == zone]
-            while self._fill(min(inside, key=lambda one: (len(self.held[one]), one))):
+            while self._move_copies_to(min(inside, key=lambda one: (len(self.held[one]), one))):
                 pass
         self._share_ownership()
 
@@ -191,7 +191,7 @@ class _Layout:
                 self.holders[partition].append(successor)
                 self.held[successor].add(partition)
 
-    def _fill(self, node_id: int) -> bool:
+    def _move_copies_to(self, node_id: int) -> bool:
         """Move copies from the fullest nodes to one that has fewer; return whether any moved."""
         mine = self.held[node_id]
         before = len(mine)
