@@ -124,12 +124,12 @@ class FolderKey(Chunking):
 
     def lengths(self, data: Buffer) -> Iterator[int]:
         """Yield the lengths of the parts, which reveal nothing without the key."""
-        cutter, permutation = self._cuts
+        cutter, permutation = self._chunker_and_table
         for part in cutter.cut_buf(bytes(data).translate(permutation)):
             yield part.length
 
     @cached_property
-    def _cuts(self) -> "tuple[FastCDC, bytes]":
+    def _chunker_and_table(self) -> "tuple[FastCDC, bytes]":
         from pyfastcdc import FastCDC  # noqa: PLC0415  # only where there is something to cut
 
         seed = int.from_bytes(self._derive("cuts", 8), "big") >> 1  # it takes 63 bits
