@@ -42,7 +42,7 @@ from aeorsync.config.values import (
     is_loopback,
     parse_optional_url,
     parse_url,
-    variable,
+    read_env_variable,
 )
 from aeorsync.core.addresses import Service
 from aeorsync.core.replication.consistency import Level
@@ -208,7 +208,7 @@ def secret(name: str, environment: Mapping[str, str] = os.environ) -> str:
     Raises:
         StartupError: That file cannot be read.
     """
-    return variable(environment, name)
+    return read_env_variable(environment, name)
 
 
 def is_service(environment: Mapping[str, str] = os.environ) -> bool:
@@ -260,7 +260,7 @@ def _from_flags(flags: Mapping[str, str | None]) -> dict[str, RawValue]:
 
 
 def _from_environment(environment: Mapping[str, str]) -> dict[str, RawValue]:
-    texts = ((setting, variable(environment, setting.env)) for setting in SETTINGS)
+    texts = ((setting, read_env_variable(environment, setting.env)) for setting in SETTINGS)
     return {s.name: RawValue(text, s.env) for s, text in texts if text}
 
 

@@ -9,7 +9,7 @@ import msgspec
 
 from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
-from aeorsync.config.values import RawValue, config_error, variable
+from aeorsync.config.values import RawValue, config_error, read_env_variable
 
 URL_VARIABLE: Final = "AEORSYNC_URL"
 CA_VARIABLE: Final = "AEORSYNC_CLUSTER_CA"
@@ -82,13 +82,13 @@ def folder_target(
 
 def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Path | None:
     """Return the CA file from the environment, or None if it is not set."""
-    text = variable(environment, CA_VARIABLE)
+    text = read_env_variable(environment, CA_VARIABLE)
     return Path(text) if text else None
 
 
 def is_unconfigured(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether neither a variable nor a stored login specifies a node."""
-    return not (variable(environment, URL_VARIABLE) or _all_profiles(environment))
+    return not (read_env_variable(environment, URL_VARIABLE) or _all_profiles(environment))
 
 
 def profile_name(flag: str | None, environment: Mapping[str, str] = os.environ) -> str | None:
@@ -117,7 +117,7 @@ def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool
 
 def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
     """Return the root key to use for joining a node's cluster, or None if there is none."""
-    return variable(environment, JOIN_VARIABLE).strip() or stored_key(url, environment)
+    return read_env_variable(environment, JOIN_VARIABLE).strip() or stored_key(url, environment)
 
 
 def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
@@ -142,7 +142,7 @@ def _flag_or_variable(
     """Return the text of a flag if it was given, else that of a variable unless it is empty."""
     if text is not None:
         return RawValue(text, flag)
-    text = variable(environment, name)
+    text = read_env_variable(environment, name)
     return RawValue(text, name) if text else None
 
 

@@ -330,7 +330,7 @@ def parse_auth(given: RawValue) -> tuple[AuthMode, Path | None]:
             )
 
 
-def variable(environment: Mapping[str, str], name: str) -> str:
+def read_env_variable(environment: Mapping[str, str], name: str) -> str:
     """Return a variable without a trailing CR, left by Windows line ends in files of variables.
 
     Raises `StartupError` if the file of a secret cannot be read.
@@ -338,7 +338,7 @@ def variable(environment: Mapping[str, str], name: str) -> str:
     text = environment.get(name, "").removesuffix("\r")
     if text or name not in SECRETS:
         return text
-    file = variable(environment, f"{name}_FILE")
+    file = read_env_variable(environment, f"{name}_FILE")
     try:
         return decode_text(Path(file).read_bytes()).strip() if file else ""
     except (OSError, BadRequestError) as error:
