@@ -82,7 +82,7 @@ class _Rule:
     @classmethod
     def parse(cls, glob: str, permitted: str) -> "_Rule":
         parsed, target = Glob.parse(glob), fixed_part(glob)
-        rule = cls(parsed, parse_flags(permitted), target, _ending(glob), f"{composed(target)}/")
+        rule = cls(parsed, parse_flags(permitted), target, _glob_literal_suffix(glob), f"{composed(target)}/")
         if composed(glob) != glob:
             with suppress(BadRequestError):  # composing can break a range of bytes in brackets
                 return replace(rule, in_nfc=cls.parse(composed(glob), permitted))
@@ -403,7 +403,7 @@ def rules_inside(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
     return [(glob, flags), (f"{glob}/**", flags)] if glob else [(_ALL, flags)]
 
 
-def _ending(glob: str) -> str:
+def _glob_literal_suffix(glob: str) -> str:
     """Return the suffix that all matches of the glob share."""
     return re.split(r"[*?\[\]{}\\]", glob.lstrip("!"))[-1]
 
