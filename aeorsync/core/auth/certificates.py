@@ -111,7 +111,7 @@ class CertificateAuthority:
         contain are omitted. The node's keys are revoked up to the second ``revoked_until``, so the
         new key is dated after that second even if a clock is wrong.
         """
-        at = _seconds(now)
+        at = _clamped_epoch_seconds(now)
         return self._issue_certificate(
             _key(secret), Serial(node_id, max(at, revoked_until + 1), at), names, now
         )
@@ -123,7 +123,7 @@ class CertificateAuthority:
         key = load_pem_private_key(shown.pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise BadRequestError("the certificate has a key of another kind")
-        at = _seconds(now)
+        at = _clamped_epoch_seconds(now)
         # Browsers reject two certificates with the same serial. Renewals within one second
         # therefore increment it, unless the clock was set back.
         if 0 <= shown.serial.signed - at < _DAY_S:
@@ -189,7 +189,7 @@ class CertificateAuthority:
             ) from error
 
 
-def _seconds(now: datetime) -> int:
+def _clamped_epoch_seconds(now: datetime) -> int:
     return int(max(now, _LAUNCH).timestamp())
 
 
