@@ -89,7 +89,7 @@ class CertificateAuthority:
             _certificate_builder(self._name, self._name, self._key.public_key(), _FROM, _UNTIL)
             .serial_number(1)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-            .add_extension(_usage(signs_certificates=True), critical=True)
+            .add_extension(_make_key_usage(signs_certificates=True), critical=True)
         )
         self._certificate = self._sign(draft)
         # The public CA certificate in PEM format.
@@ -162,7 +162,7 @@ class CertificateAuthority:
             )
             .serial_number(int(serial))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_usage(signs_certificates=False), critical=True)
+            .add_extension(_make_key_usage(signs_certificates=False), critical=True)
             .add_extension(
                 x509.ExtendedKeyUsage(
                     [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -216,7 +216,7 @@ def _certificate_builder(
     )
 
 
-def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
+def _make_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         key_cert_sign=signs_certificates,
