@@ -90,7 +90,7 @@ def first_token(key_id: UUID, secret: bytes) -> RefreshToken:
     return RefreshToken.parse(f"{PREFIX}{key_id.hex[:16]}{secret.hex()}")
 
 
-def following(token: RefreshToken, secret: bytes) -> RefreshToken:
+def make_session_token(token: RefreshToken, secret: bytes) -> RefreshToken:
     """Return another token of the same login session; ``secret`` is 16 random bytes."""
     return RefreshToken.parse(f"{PREFIX}{token.half}{token.chain}{secret.hex()}")
 
@@ -98,7 +98,7 @@ def following(token: RefreshToken, secret: bytes) -> RefreshToken:
 def successor(token: RefreshToken, secret: bytes) -> RefreshToken:
     """Return the token that replaces ``token``; all nodes of the cluster know ``secret``."""
     text = secret + token.text.encode()
-    return following(token, blake3(text, derive_key_context=_NEXT_CONTEXT).digest(16))
+    return make_session_token(token, blake3(text, derive_key_context=_NEXT_CONTEXT).digest(16))
 
 
 def invalid_token_error() -> UnauthorizedError:
