@@ -82,14 +82,14 @@ def check_username(name: str) -> str:
         raise BadRequestError("a username consists of letters, digits and . - _ + @")
     if not name[0].isalnum():
         raise BadRequestError("a username begins with a letter or a digit")
-    if fold(name) == ROOT_NAME:
+    if normalize_username(name) == ROOT_NAME:
         raise BadRequestError("the username root is reserved")
     if _is_uuid(name):
         raise BadRequestError("a username must not look like an id")
     return name
 
 
-def fold(name: str) -> str:
+def normalize_username(name: str) -> str:
     """Return a form that is equal for names that people could confuse."""
     return unicodedata.normalize("NFKC", name).casefold()
 
@@ -102,7 +102,7 @@ def duplicates(users: Iterable[UserRecord]) -> set[UUID]:
     seen: set[str] = set()
     found: set[UUID] = set()
     for user in sorted(users, key=lambda one: (one.created_at, one.user_id)):
-        if (name := fold(user.username)) in seen:
+        if (name := normalize_username(user.username)) in seen:
             found.add(user.user_id)
         seen.add(name)
     return found

@@ -20,7 +20,7 @@ from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord
 from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.auth.users import UserRecord, fold
+from aeorsync.core.auth.users import UserRecord, normalize_username
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime import randomness
@@ -395,7 +395,7 @@ class Users:
             if old is None:
                 raise no_user()
             new = msgspec.structs.replace(change(old), updated_at=found.draft.now_ms)
-            if fold(new.username) != fold(old.username):
+            if normalize_username(new.username) != normalize_username(old.username):
                 _require_free_name(found, new)
             found.put(str(user_id), new)
             return new
@@ -410,7 +410,7 @@ def no_user() -> NotFoundError:
 
 def _require_free_name(found: RecordEditor[UserRecord], wanted: UserRecord) -> None:
     for other in found.all():
-        if other.user_id != wanted.user_id and fold(other.username) == fold(wanted.username):
+        if other.user_id != wanted.user_id and normalize_username(other.username) == normalize_username(wanted.username):
             raise ConflictError(f"there is a user {other.username} already; nothing was changed")
 
 

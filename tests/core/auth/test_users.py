@@ -46,8 +46,8 @@ def test_valid_email_addresses_are_accepted(email: str) -> None:
 
 def test_a_name_has_one_spelling() -> None:
     assert users.check_username("A\u030asa") == "Åsa"
-    assert users.fold("ADA") == users.fold("ada")
-    assert users.fold("\uff41da") == users.fold("ada")
+    assert users.normalize_username("ADA") == users.normalize_username("ada")
+    assert users.normalize_username("\uff41da") == users.normalize_username("ada")
 
 
 @pytest.mark.parametrize("email", ["", "ada", "@x", "ada@", "a b@x", "a@x\n", "a" * 254 + "@x"])

@@ -640,7 +640,7 @@ def user_words(data: bytes) -> object:
             check(text(data).encode("utf-8", "replace").decode())
         except AeorError:
             continue
-    users.fold(text(data))
+    users.normalize_username(text(data))
     return users.check_tags(words(data))
 
 
