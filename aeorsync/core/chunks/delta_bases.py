@@ -41,7 +41,7 @@ def find_replaced(
     old_index = {name: at for at, (name, _) in enumerate(old)}
     kept = {name for name, _ in new} & old_index.keys()
     found: dict[bytes, tuple[bytes, ...]] = {}
-    for start, stop in _runs(new, kept):
+    for start, stop in _changed_chunk_runs(new, kept):
         run = new[start:stop]
         length = sum(size for _, size in run)
         behind = old_index[new[start - 1][0]] + 1 if start else 0
@@ -59,7 +59,7 @@ def find_replaced(
     return {name: bases for name, bases in found.items() if bases}
 
 
-def _runs(new: Sequence[Reference], kept: Collection[bytes]) -> Iterator[tuple[int, int]]:
+def _changed_chunk_runs(new: Sequence[Reference], kept: Collection[bytes]) -> Iterator[tuple[int, int]]:
     """Yield the start and end index of each run of chunks that are not in ``kept``."""
     start = 0
     for is_kept, run in groupby(name in kept for name, _ in new):
