@@ -47,8 +47,8 @@ def find_replaced(
         behind = old_index[new[start - 1][0]] + 1 if start else 0
         before = old_index[new[stop][0]] if stop < len(new) else len(old)
         # Where the old chunks would lie in the run, counted from its start and from its end.
-        ahead = list(_spans(old, range(behind, len(old)), kept, length))
-        back = list(_spans(old, range(before - 1, -1, -1), kept, length))
+        ahead = list(_old_chunk_spans(old, range(behind, len(old)), kept, length))
+        back = list(_old_chunk_spans(old, range(before - 1, -1, -1), kept, length))
         back = [(name, length - high, length - low) for name, low, high in reversed(back)]
         at = 0
         for name, size in run:
@@ -69,7 +69,7 @@ def _changed_chunk_runs(new: Sequence[Reference], kept: Collection[bytes]) -> It
         start = stop
 
 
-def _spans(
+def _old_chunk_spans(
     old: Sequence[Reference], places: range, kept: Collection[bytes], length: int
 ) -> Iterator[_Span]:
     """Yield old chunks, each with its start and end, until one is kept or ``length`` is full."""
