@@ -53,7 +53,7 @@ def find_replaced(
         at = 0
         for name, size in run:
             if name in wanted and name not in found:
-                here = (*_within(ahead, at, at + size), *_within(back, at, at + size))
+                here = (*_overlapping_chunks(ahead, at, at + size), *_overlapping_chunks(back, at, at + size))
                 found[name] = tuple(dict.fromkeys(here))[:MAX_BASES]
             at += size
     return {name: bases for name, bases in found.items() if bases}
@@ -82,7 +82,7 @@ def _old_chunk_spans(
         at += size
 
 
-def _within(spans: Sequence[_Span], start: int, stop: int) -> Iterator[bytes]:
+def _overlapping_chunks(spans: Sequence[_Span], start: int, stop: int) -> Iterator[bytes]:
     """Yield the chunks that overlap the range from ``start`` to ``stop``; ``spans`` ascend."""
     first = bisect_right(spans, start, key=_high)
     for name, low, _ in spans[first : first + MAX_BASES]:
