@@ -34,7 +34,7 @@ _NEW: Final = 1 << 31
 
 
 @cache
-def _cutter() -> "FastCDC":
+def _get_chunker() -> "FastCDC":
     from pyfastcdc import FastCDC  # noqa: PLC0415  # import only when chunking is needed
 
     return FastCDC(avg_size=1024, min_size=256, max_size=4096)
@@ -121,6 +121,6 @@ def _literal(data: bytes) -> tuple[bytes, ...]:
 def _parts(plain: bytes | memoryview) -> Iterator[tuple[int, int, bytes]]:
     """Yield the offset, size and mark of each part."""
     view = memoryview(plain)
-    for cut in _cutter().cut_buf(plain) if len(plain) else ():
+    for cut in _get_chunker().cut_buf(plain) if len(plain) else ():
         stop = cut.offset + cut.length
         yield cut.offset, cut.length, blake3(view[cut.offset : stop]).digest(length=MARK_SIZE)
