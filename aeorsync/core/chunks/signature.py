@@ -70,11 +70,11 @@ def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
         if found is None:
             continue
         if start != done or found != place + length:
-            steps += (*_copy(place, length), *_literal(plain[done:start]))
+            steps += (*_copy(place, length), *_encode_literal(plain[done:start]))
             place, length = found, 0
         length += size
         done = start + size
-    steps += (*_copy(place, length), *_literal(plain[done:]))
+    steps += (*_copy(place, length), *_encode_literal(plain[done:]))
     return b"".join(steps)
 
 
@@ -114,7 +114,7 @@ def _copy(place: int, length: int) -> tuple[bytes, ...]:
     return (_COPY.pack(place, length),) if length else ()
 
 
-def _literal(data: bytes) -> tuple[bytes, ...]:
+def _encode_literal(data: bytes) -> tuple[bytes, ...]:
     return (_WORD.pack(_NEW | len(data)), data) if data else ()
 
 
