@@ -42,7 +42,7 @@ def _get_chunker() -> "FastCDC":
 
 def chunk_signature(plain: bytes | memoryview) -> bytes:
     """Return the signature of a chunk: the size and mark of each part."""
-    return b"".join(_PART.pack(size, mark) for _, size, mark in _parts(plain))
+    return b"".join(_PART.pack(size, mark) for _, size, mark in _iter_hashed_parts(plain))
 
 
 def check_parts(described: bytes) -> bytes:
@@ -65,7 +65,7 @@ def encode_delta(plain: bytes, described: Sequence[bytes]) -> bytes:
     steps: list[bytes] = []
     # `done` bytes are covered; the last copy, `length` bytes from `place`, is not in `steps` yet.
     done = place = length = 0
-    for start, size, mark in _parts(plain):
+    for start, size, mark in _iter_hashed_parts(plain):
         found = offsets.get((size, mark))
         if found is None:
             continue
@@ -118,7 +118,7 @@ def _encode_literal(data: bytes) -> tuple[bytes, ...]:
     return (_WORD.pack(_NEW | len(data)), data) if data else ()
 
 
-def _parts(plain: bytes | memoryview) -> Iterator[tuple[int, int, bytes]]:
+def _iter_hashed_parts(plain: bytes | memoryview) -> Iterator[tuple[int, int, bytes]]:
     """Yield the offset, size and mark of each part."""
     view = memoryview(plain)
     for cut in _get_chunker().cut_buf(plain) if len(plain) else ():
