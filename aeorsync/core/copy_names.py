@@ -38,7 +38,7 @@ def copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = 
     return _first_free(stem, tails, taken)
 
 
-def numbered(name: str, taken: Container[str], mark: str = " {}") -> str:
+def next_numbered_name(name: str, taken: Container[str], mark: str = " {}") -> str:
     """Return the name with the lowest free number, starting at 2: ``plan 2.txt``.
 
     ``mark`` is the format string for the number.
@@ -48,7 +48,7 @@ def numbered(name: str, taken: Container[str], mark: str = " {}") -> str:
 
 
 def numbered_quickly(name: str, taken: Container[str], mark: str = " {}") -> str:
-    """Return a free name like `numbered`, using a logarithmic number of lookups.
+    """Return a free name like `next_numbered_name`, using a logarithmic number of lookups.
 
     Above `_FEW_NUMBERS`, the search may skip free numbers.
     """

@@ -15,7 +15,7 @@ from aeorsync.client.private.server import REPLAYED
 from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_concurrently
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
-from aeorsync.core.copy_names import copy_name, numbered
+from aeorsync.core.copy_names import copy_name, next_numbered_name
 from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitDelete
@@ -238,7 +238,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         found: dict[str, ConflictVersion] = {}
         for one in versions:
             chosen = name or copy_name(own, one.id, one.updated_at, taken)
-            chosen = numbered(chosen, taken) if chosen in taken else chosen
+            chosen = next_numbered_name(chosen, taken) if chosen in taken else chosen
             taken.add(chosen)
             found[paths.parse(f"{folder}/{chosen}")] = one
         return found

@@ -11,7 +11,7 @@ import msgspec
 
 from aeorsync.core import paths
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
-from aeorsync.core.copy_names import copy_name, numbered
+from aeorsync.core.copy_names import copy_name, next_numbered_name
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
@@ -157,7 +157,7 @@ def _save_copies(
         elif number == 1:
             own = name
         else:
-            own = numbered(name, taken)
+            own = next_numbered_name(name, taken)
         target = _build_sibling_path(path, own)
         if not access.may(target, Op.CREATE):
             raise NotFoundError(f"{target} cannot be made with this key; nothing was changed")
