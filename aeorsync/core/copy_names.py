@@ -30,7 +30,7 @@ def copy_name(name: str, version: str, updated_ms: int, taken: Container[str] = 
     ``name`` is the last component of the path. ``updated_ms`` is the time at which a node accepted
     the version. Names in ``taken`` are skipped.
     """
-    stem, suffix = _split(name)
+    stem, suffix = _split_stem_suffix(name)
     day = datetime.fromtimestamp(min(max(updated_ms, 0), _MAX_MS) // 1000, UTC)
     digits = content_hash(version.encode()).hex()[:_ID_DIGITS]
     mark = f" (conflict {digits} {day:%Y-%m-%d %H-%M-%S})"
@@ -66,7 +66,7 @@ def numbered_quickly(name: str, taken: Container[str], mark: str = " {}") -> str
 
 
 def _with_number(name: str, number: int, mark: str) -> str:
-    stem, suffix = _split(name)
+    stem, suffix = _split_stem_suffix(name)
     if stem.endswith(".tar") and stem != ".tar":
         stem, suffix = stem.removesuffix(".tar"), ".tar" + suffix
     return _first_free(stem, [mark.format(number) + suffix], ())
@@ -82,7 +82,7 @@ def looks_like_copy_of(name: str, original: str) -> bool:
     found = _MARK.search(name)
     if found is None:
         return False
-    stem, suffix = _split(original)
+    stem, suffix = _split_stem_suffix(original)
     head = name[: found.start()]
     return name[found.end() :] == suffix and (
         head == stem or (len(name.encode()) > MAX_NAME - _MAX_SUFFIX and stem.startswith(head))
@@ -94,7 +94,7 @@ def original_of(name: str) -> str:
     return _MARK.sub("", name)
 
 
-def _split(name: str) -> tuple[str, str]:
+def _split_stem_suffix(name: str) -> tuple[str, str]:
     """Return the stem and suffix. A leading dot or a dot far from the end starts no suffix."""
     stem, dot, suffix = name.rpartition(".")
     if not stem.strip(".") or len(suffix.encode()) > _MAX_SUFFIX:
