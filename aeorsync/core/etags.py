@@ -42,7 +42,7 @@ def make_etag(secret: bytes, path: str, vector: Vector) -> str:
     ``secret`` has 32 bytes, and is the same on every node of the cluster.
     """
     body = _ENCODER.encode(vector)
-    return _to_text(body + _tag(secret, path, body))
+    return _to_text(body + _compute_etag_mac(secret, path, body))
 
 
 def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
@@ -52,7 +52,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
         return None
     raw = _from_text(text)
     body, tag = raw[:-TAG_SIZE], raw[-TAG_SIZE:]
-    if not hmac.compare_digest(tag, _tag(secret, path, body)) or _to_text(raw) != text:
+    if not hmac.compare_digest(tag, _compute_etag_mac(secret, path, body)) or _to_text(raw) != text:
         return None
     try:
         vector: Vector = _DECODER.decode(body)
@@ -73,7 +73,7 @@ def _from_text(text: str) -> bytes:
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
 
 
-def _tag(secret: bytes, path: str, body: bytes) -> bytes:
+def _compute_etag_mac(secret: bytes, path: str, body: bytes) -> bytes:
     # No ETag exists for a path that is not Unicode, but checking one must not fail.
     text = path.encode(errors="surrogatepass")
     return blake3(text + b"\0" + body, key=secret).digest(TAG_SIZE)
