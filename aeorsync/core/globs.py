@@ -183,13 +183,13 @@ class Globs:
 
 
 @dataclass(frozen=True, slots=True)
-class _Choice:
+class _BraceGroup:
     alternatives: "list[_Sequence]"
 
 
 # A symbol is `_SLASH`, `_STAR`, `_STARS`, or an expression for exactly one byte.
 _Symbols = list[bytes]
-_Sequence = list[bytes | _Choice]
+_Sequence = list[bytes | _BraceGroup]
 
 
 class _Reader:
@@ -208,7 +208,7 @@ class _Reader:
             found.append(self._read_symbol(depth))
         return found
 
-    def _read_symbol(self, depth: int) -> bytes | _Choice:
+    def _read_symbol(self, depth: int) -> bytes | _BraceGroup:
         match byte := self._next():
             case b"*":
                 return self._read_stars()
@@ -254,13 +254,13 @@ class _Reader:
             raise BadRequestError("A character range in a glob is reversed.")
         return range(first[0], last[0] + 1)
 
-    def _read_brace_group(self, depth: int) -> _Choice:
+    def _read_brace_group(self, depth: int) -> _BraceGroup:
         if depth > MAX_NESTING:
             raise BadRequestError(f"A glob has more than {MAX_NESTING} nested braces.")
         alternatives = [self.sequence(depth)]
         while self._next() == b",":
             alternatives.append(self.sequence(depth))
-        return _Choice(alternatives)
+        return _BraceGroup(alternatives)
 
     def _peek(self) -> bytes:
         return self._text[self._at : self._at + 1]
@@ -288,7 +288,7 @@ def _expand(sequence: _Sequence) -> list[_Symbols]:
     for item in sequence:
         tails = (
             [tail for alternative in item.alternatives for tail in _expand(alternative)]
-            if isinstance(item, _Choice)
+            if isinstance(item, _BraceGroup)
             else [[item]]
         )
         count = len(expansions) * len(tails)
