@@ -192,7 +192,7 @@ _Symbols = list[bytes]
 _Sequence = list[bytes | _BraceGroup]
 
 
-class _Reader:
+class _GlobReader:
     """Reads the symbols of one glob from left to right."""
 
     def __init__(self, text: bytes) -> None:
@@ -279,7 +279,7 @@ def _literal(byte: bytes) -> bytes:
 
 
 def _alternatives(body: bytes) -> list[_Symbols]:
-    return _expand(_Reader(body).sequence(depth=0))
+    return _expand(_GlobReader(body).sequence(depth=0))
 
 
 def _expand(sequence: _Sequence) -> list[_Symbols]:
