@@ -92,7 +92,7 @@ class Glob:
             raise BadRequestError(f"A glob is longer than {MAX_GLOB} bytes.")
         body = raw.lstrip(b"!")
         alternatives = _alternatives(body)
-        expression = b"|".join(map(_translate, alternatives))
+        expression = b"|".join(map(_symbols_to_regex, alternatives))
         return cls(
             text=text,
             is_negated=(len(raw) - len(body)) % 2 == 1,
@@ -302,7 +302,7 @@ def _expand(sequence: _Sequence) -> list[_Symbols]:
     return expansions
 
 
-def _translate(symbols: _Symbols) -> bytes:
+def _symbols_to_regex(symbols: _Symbols) -> bytes:
     parts = []
     at = 0
     while at < len(symbols):
