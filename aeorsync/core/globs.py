@@ -321,12 +321,12 @@ def _symbols_to_regex(symbols: _Symbols) -> bytes:
 
 
 def _outline(symbols: _Symbols) -> bytes:
-    above, slash, name = b"".join(map(_fixed, symbols)).rpartition(_SLASH)
+    above, slash, name = b"".join(map(_symbol_to_template, symbols)).rpartition(_SLASH)
     # A trailing `**` also matches slashes.
     return above + slash + (b"\0" if symbols[-1:] == [_STARS] else name)
 
 
-def _fixed(symbol: bytes) -> bytes:
+def _symbol_to_template(symbol: bytes) -> bytes:
     if symbol.startswith(b"\\x"):
         return symbol.decode("unicode_escape").encode("latin-1")
     return symbol if symbol == _SLASH else b"\0"
