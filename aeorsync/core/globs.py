@@ -98,7 +98,7 @@ class Glob:
             is_negated=(len(raw) - len(body)) % 2 == 1,
             expression=expression,
             size=sum(map(len, alternatives)),
-            weight=sum(map(_weight, alternatives)),
+            weight=sum(map(_matching_cost, alternatives)),
             is_vain=all(map(_matches_no_path, alternatives)),
             _pattern=_compile(expression),
         )
@@ -332,7 +332,7 @@ def _symbol_to_template(symbol: bytes) -> bytes:
     return symbol if symbol == _SLASH else b"\0"
 
 
-def _weight(symbols: _Symbols) -> int:
+def _matching_cost(symbols: _Symbols) -> int:
     """Return the matching cost of the symbols that follow a star."""
     weight, star = 0, b""
     for symbol in symbols:
