@@ -84,7 +84,7 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
             old = members.get(name) if _is_object(change) else None
             before = None if old is None else bytes(old)
             members[name] = msgspec.Raw(_merge(before, change, depth - 1, levels - 1))
-    return _object(members)
+    return _encode_object(members)
 
 
 def _members(text: bytes) -> _Object:
@@ -94,7 +94,7 @@ def _members(text: bytes) -> _Object:
     return members
 
 
-def _object(members: _Object) -> bytes:
+def _encode_object(members: _Object) -> bytes:
     if len(members) <= _STEP:
         return _encode(members)
     rest = iter(members.items())
