@@ -39,13 +39,13 @@ def join(ours: Entry | None, theirs: Entry) -> Entry:
         return theirs if ours is None else ours
     merged = {version.dot: version for version in theirs.versions}
     merged.update((version.dot, version) for version in ours.versions)
-    kept = maximal(merged)
+    kept = maximal_versions(merged)
     if kept == ours.versions:
         return ours
     return theirs if kept == theirs.versions else Entry(kept)
 
 
-def maximal(versions: Mapping[Dot, Version]) -> tuple[Version, ...]:
+def maximal_versions(versions: Mapping[Dot, Version]) -> tuple[Version, ...]:
     """Return the versions that are ancestors of none of the others, sorted by dot."""
     all_versions = list(versions.values())
     return tuple(

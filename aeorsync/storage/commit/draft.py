@@ -12,7 +12,7 @@ from itertools import islice
 import msgspec
 
 from aeorsync.core import dots, hlc
-from aeorsync.core.merge import Visible, join, maximal, visible_versions
+from aeorsync.core.merge import Visible, join, maximal_versions, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Finder
@@ -455,7 +455,7 @@ class Draft:
             own[dot] = other[dot] = first
             renamed = self._create_version(state_of(second), second.vector)
             own[renamed.dot] = renamed
-        return Entry(maximal(own)), Entry(maximal(other))
+        return Entry(maximal_versions(own)), Entry(maximal_versions(other))
 
     # Long operations
 
