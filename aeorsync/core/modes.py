@@ -35,7 +35,7 @@ def closed_by(mode: int) -> int:
     return READ & ~mode
 
 
-def narrow(mode: int, closed: int) -> int:
+def restrict_mode(mode: int, closed: int) -> int:
     """Return ``mode`` with all bits cleared for the group or others if they may not read."""
     return mode & ~((closed & 0o040 and 0o070) | (closed & 0o004 and 0o007))
 
@@ -59,7 +59,7 @@ def closed(stored_type: str) -> int:
 @lru_cache  # called for each row of a listing, mostly with equal arguments
 def permission_bits(stored_type: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return narrow(RUN if is_run else PLAIN, closed(stored_type))
+    return restrict_mode(RUN if is_run else PLAIN, closed(stored_type))
 
 
 @lru_cache

@@ -21,7 +21,7 @@ def test_copy_is_no_more_readable_than_the_original(mode: int, kept: str, copy: 
     assert modes.close("text/plain", closed) == kept
     assert modes.media_type(kept) == "text/plain"
     assert modes.closed(kept) == closed
-    assert modes.narrow(0o664, closed) == copy
+    assert modes.restrict_mode(0o664, closed) == copy
 
 
 def test_write_without_a_mode_does_not_widen_permissions() -> None:

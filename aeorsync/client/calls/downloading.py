@@ -22,7 +22,7 @@ from aeorsync.client.calls.moments import Moment, MomentCalls
 from aeorsync.client.calls.reading import Download
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash, hasher
-from aeorsync.core.modes import narrow
+from aeorsync.core.modes import restrict_mode
 from aeorsync.core.versions import MAX_SIZE
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
 from aeorsync.moved import add_released_names
@@ -224,7 +224,7 @@ class PartialDownload:
 
     def _open_locked(self, flags: int) -> int:
         flags |= os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK
-        handle = os.open(self._temp, flags, narrow(0o666, self._restricted_mode_bits))
+        handle = os.open(self._temp, flags, restrict_mode(0o666, self._restricted_mode_bits))
         try:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
@@ -275,7 +275,7 @@ class PartialDownload:
         expected = self._entry.content_hash
         if self.size != self._entry.size or (expected and expected != self._hasher.hexdigest()):
             self._discard_corrupt()
-        mode = narrow(stat.S_IMODE(os.fstat(self._file).st_mode), self._restricted_mode_bits)
+        mode = restrict_mode(stat.S_IMODE(os.fstat(self._file).st_mode), self._restricted_mode_bits)
         if self._entry.executable:
             # Users who may read it may execute it.
             mode |= (mode & 0o444) >> 2

@@ -537,7 +537,7 @@ class PrivateServer:
         was = base.mode or modes.PLAIN
         is_executable = bool(was & 0o100) if one.executable is None else one.executable
         closed = parse_closed(one.mode) | (0 if one.exact_mode else modes.closed_by(was))
-        mode = modes.narrow(modes.RUN if is_executable else modes.PLAIN, closed)
+        mode = modes.restrict_mode(modes.RUN if is_executable else modes.PLAIN, closed)
         if not closed and (one.exact_mode or was & modes.REOPENED):
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))

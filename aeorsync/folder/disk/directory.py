@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, Never
 import msgspec
 
 from aeorsync.core.chunks.chunking import PLAIN, Chunking
-from aeorsync.core.modes import narrow, widen
+from aeorsync.core.modes import restrict_mode, widen
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, StaleError
 from aeorsync.folder.disk import names, temp_names
@@ -183,7 +183,7 @@ class StagedFile(msgspec.Struct):
         if like is not None:
             like.apply_to(self.handle)
         bits = (_PLAIN & self.mode) if like is None else widen(like.mode, opened & self.mode)
-        bits = narrow(bits, closed)
+        bits = restrict_mode(bits, closed)
         with suppress(PermissionError):  # we own the file, so this disk has no modes
             os.fchmod(self.handle, with_executable(bits, executable=executable))
         os.utime(self.handle, ns=(mtime_ns, mtime_ns))
@@ -274,7 +274,7 @@ class Directory:
         """
         self._require_not_moved()
         try:
-            os.mkdir(name, narrow(0o777, closed), dir_fd=self.handle)
+            os.mkdir(name, restrict_mode(0o777, closed), dir_fd=self.handle)
         except FileExistsError:
             self.require_exact(name)
             if self.fingerprint(name) != local.FOLDER:
@@ -425,7 +425,7 @@ class Directory:
             mode = bits = found.st_mode & 0o777
             if seen.executable != executable:
                 bits = with_executable(mode, executable=executable)
-            if (bits := narrow(widen(bits, opened & self.settings.mode), closed)) != mode:
+            if (bits := restrict_mode(widen(bits, opened & self.settings.mode), closed)) != mode:
                 os.fchmod(handle, bits)
             os.utime(handle, ns=(mtime_ns, mtime_ns))
             if syncs:
