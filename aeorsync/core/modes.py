@@ -40,7 +40,7 @@ def restrict_mode(mode: int, closed: int) -> int:
     return mode & ~((closed & 0o040 and 0o070) | (closed & 0o004 and 0o007))
 
 
-def widen(mode: int, opened: int) -> int:
+def add_read_bits(mode: int, opened: int) -> int:
     """Add read bits to ``mode``, and matching execute bits if the owner may execute."""
     return mode | opened | (opened >> 2 if mode & stat.S_IXUSR else 0)
 
