@@ -71,7 +71,7 @@ def media_type(stored_type: str) -> str:
 def close(stored_type: str, closed_to: int) -> str:
     """Return the stored media type with the read bits ``closed_to`` removed as well."""
     closed_bits = closed(stored_type) | closed_to
-    return _marked(stored_type, closed_bits) if closed_bits else stored_type
+    return _with_mode_mark(stored_type, closed_bits) if closed_bits else stored_type
 
 
 def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
@@ -81,9 +81,9 @@ def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
     """
     if not has_mark(previous):
         return stored_type
-    return _marked(stored_type, closed(stored_type) | (0 if is_exact else closed(previous)))
+    return _with_mode_mark(stored_type, closed(stored_type) | (0 if is_exact else closed(previous)))
 
 
-def _marked(stored_type: str, closed_to: int) -> str:
+def _with_mode_mark(stored_type: str, closed_to: int) -> str:
     kind = media_type(stored_type)
     return f"{kind if len(kind) <= _MAX_TYPE else ''}{_MARK}{PLAIN & ~closed_to:o}"
