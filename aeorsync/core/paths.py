@@ -234,6 +234,6 @@ def to_names(path: TreePath) -> list[str]:
     return path[1:].split("/") if path != ROOT else []
 
 
-def literal(path: str) -> str:
+def path_to_literal_glob(path: str) -> str:
     """Return the glob that matches just this path."""
     return "".join(f"\\{char}" if char in "*?[]{}!\\,^-" else char for char in path)

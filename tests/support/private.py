@@ -8,7 +8,7 @@ import msgspec
 from aeorsync import AsyncClient
 from aeorsync.client.private import vault
 from aeorsync.client.private.server import PrivateServer
-from aeorsync.core.paths import literal
+from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import MAX_INITIAL_WRITER
@@ -78,7 +78,7 @@ class Diary:
 
     def chunks(self, path: str) -> list[bytes]:
         """The ids of the seal and the pieces of a file."""
-        (file,) = self.call(lambda client: vault.list_files(client, [literal(self.hidden(path))]))
+        (file,) = self.call(lambda client: vault.list_files(client, [path_to_literal_glob(self.hidden(path))]))
         return vault.ids_of(file)
 
     def put(self, path: str, ids: list[bytes], *more: bytes) -> None:
@@ -93,7 +93,7 @@ class Diary:
         self.call(lambda client: client.commit(request))
 
     def notes(self) -> list[str]:
-        glob = f"{literal(self.store)}/{literal(layout.GONE)}/*"
+        glob = f"{path_to_literal_glob(self.store)}/{path_to_literal_glob(layout.GONE)}/*"
         return [file.path for file in self.call(lambda client: vault.list_files(client, [glob]))]
 
     def drop_notes(self) -> None:

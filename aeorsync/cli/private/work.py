@@ -24,7 +24,7 @@ from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.client.private.store import EncryptedStore
 from aeorsync.client.private.vault import StoredSlot
 from aeorsync.config.settings import Exit
-from aeorsync.core.paths import literal
+from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime.redact import printable
 
@@ -204,7 +204,7 @@ def say_wrapped(text: str, command: str | None = None) -> None:
 
 def _path_to_glob(path: str) -> str:
     """Return the glob of a path, as plain as people would write it."""
-    return literal(path).replace("\\-", "-")
+    return path_to_literal_glob(path).replace("\\-", "-")
 
 
 async def _list_member_labels(store: EncryptedStore) -> list[str]:

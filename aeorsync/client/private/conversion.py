@@ -180,7 +180,7 @@ class Conversion:
             )
         await self._require_no_fork_changes()
         # List below the marker file too, because a node that was offline may have written there.
-        globs = paths.literal(root), f"{paths.literal(root)}/**"
+        globs = paths.path_to_literal_glob(root), f"{paths.path_to_literal_glob(root)}/**"
         found = await vault.list_changes(self._node, globs)
         entries: list[ListedEntry] = [
             *found.directories_added,

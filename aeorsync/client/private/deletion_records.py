@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
-from aeorsync.core.paths import literal
+from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAIN, FolderKey
 from aeorsync.core.private.seals import Deletions, History, Marked
@@ -85,7 +85,7 @@ class DeletionRecords:
 
     async def _changes(self) -> tuple[dict[str, FileAdded | None], str, bool]:
         """Return the changed files (None if deleted), the next cursor and the ``full`` flag."""
-        globs = [literal(self._kdf), f"{literal(self._folder)}/*"]
+        globs = [path_to_literal_glob(self._kdf), f"{path_to_literal_glob(self._folder)}/*"]
         files: dict[str, FileAdded | None] = {}
         cursor, is_full = "", False
         async for page in diff_pages(self._calls.diff, self._cursor, globs):

@@ -158,7 +158,7 @@ async def _require_successor(aside: EncryptedStore, root: str) -> None:
 async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> AsyncPrivateFolder:
     """Create an empty private folder next to ``root``, with a name unique to this renewal."""
     above, _, name = root.rpartition("/")
-    left = paths.literal(name + _NEW) + "?" * 8
+    left = paths.path_to_literal_glob(name + _NEW) + "?" * 8
     for glob in (left, left + layout.SUFFIX):
         async for one in node.list(above or "/", glob=glob):
             await node.delete(one.path, recursive=True)
@@ -180,7 +180,7 @@ async def _swap(
         if await PrivateRootFinder(node).has_keys(old.root):
             break
         await copier.move_late_writes(old, aside, new)
-        there = await vault.list_changes(node, [f"{paths.literal(store)}/**"])
+        there = await vault.list_changes(node, [f"{paths.path_to_literal_glob(store)}/**"])
         # Delete the deletion records. Their files are kept, so nothing is lost. Files written just
         # now are handled in the next attempt.
         notes = [one for one in there.files_added if old.server.show(one.path) is None]

@@ -12,7 +12,7 @@ from aeorsync.client.call import url_path
 from aeorsync.client.calls.queries import QueryCalls
 from aeorsync.client.calls.reading import ReadCalls
 from aeorsync.client.model import Entry
-from aeorsync.core.paths import TreePath, ancestors, literal
+from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, OtherFolderError
 from aeorsync.moved import add_released_names
@@ -101,7 +101,7 @@ async def roots_in(calls: QueryCalls, folder: str) -> list[str]:
     """Return the roots of all private folders below an unencrypted folder."""
     tail = _kdf("")
     with suppress(*_INACCESSIBLE):
-        found = calls.query(folder, glob=f"/**/*{literal(tail)}")
+        found = calls.query(folder, glob=f"/**/*{path_to_literal_glob(tail)}")
         return [one.path.removesuffix(tail) async for one in found]
     return []
 

@@ -43,7 +43,7 @@ from aeorsync.client.private.vault import as_chunk, ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
 from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
-from aeorsync.core.paths import MAX_PATH, literal
+from aeorsync.core.paths import MAX_PATH, path_to_literal_glob
 from aeorsync.core.paths import parse as parse_path
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
@@ -202,7 +202,7 @@ class PrivateServer:
         del paths, packed
         part = self.hide(self._part)
         kdf = f"{self._store}/{layout.KDF}"
-        globs = [_glob(part), _glob(part, "/**"), literal(kdf), literal(self.root)]
+        globs = [_glob(part), _glob(part, "/**"), path_to_literal_glob(kdf), path_to_literal_glob(self.root)]
         page = await self._calls.diff(cursor, globs, packed=True)
         reported = {
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)
@@ -220,7 +220,7 @@ class PrivateServer:
         hidden = set(map(self.hide, paths))
         globs = sorted(map(_glob, hidden))
         if len(globs) > _MAX_GLOBS:
-            globs = [literal(self._store), f"{literal(self._store)}/**"]
+            globs = [path_to_literal_glob(self._store), f"{path_to_literal_glob(self._store)}/**"]
         return await self._list_matching(globs, hidden.__contains__)
 
     async def below(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
@@ -655,9 +655,9 @@ class PrivateServer:
 
 def _glob(hidden: str, tail: str = "") -> str:
     """Return the glob for a path, or for an ancestor's contents if that glob is too long."""
-    while len(f"{literal(hidden)}/**".encode()) > MAX_GLOB:
+    while len(f"{path_to_literal_glob(hidden)}/**".encode()) > MAX_GLOB:
         hidden, tail = hidden.rpartition("/")[0], "/**"
-    return literal(hidden) + tail
+    return path_to_literal_glob(hidden) + tail
 
 
 def _without_chunks(link: LinkAdded) -> FileAdded:

@@ -24,7 +24,7 @@ from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import own_files
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.own_files import OwnFileKind
-from aeorsync.core.paths import TreePath, ancestors, literal
+from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private.layout import KDF, MARKER_CONTENT, SUFFIX
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError
@@ -276,7 +276,7 @@ async def require_not_converted(context: PassContext) -> None:
         return
     top = TreePath(context.scope.absolute(""))
     roots = {f"{path}{SUFFIX}/{KDF}": path for path in (top, *ancestors(top)) if path != "/"}
-    async for page in diff_pages(context.server.diff, None, [literal(path) for path in roots]):
+    async for page in diff_pages(context.server.diff, None, [path_to_literal_glob(path) for path in roots]):
         for file in page.changes.files_added:
             if root := roots.get(file.path):
                 raise BadRequestError(f"{root} is a private folder now: sync it with --private")

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
-from aeorsync.core.paths import literal
+from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.reconcile import State
 from aeorsync.core.versions import MAX_SIZE, Kind
@@ -219,7 +219,7 @@ class RemoteScope(NamedTuple):
         """The glob patterns to request from the server, or None for all paths."""
         if not self.prefix:
             return None
-        escaped = literal(self.prefix)
+        escaped = path_to_literal_glob(self.prefix)
         return [escaped, f"{escaped}/**"]
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync import Client, CommitFile, CommitRequest, PrivateFolder
 from aeorsync.client.private.vault import ids_of
-from aeorsync.core.paths import literal
+from aeorsync.core.paths import path_to_literal_glob
 from tests.support.stretching import quick_stretch
 
 __all__ = ["quick_stretch"]
@@ -21,7 +21,7 @@ def hidden(diary, path):
 
 
 def chunks_of(client, diary, path):
-    (file,) = client.diff(None, [literal(hidden(diary, path))]).changes.files_added
+    (file,) = client.diff(None, [path_to_literal_glob(hidden(diary, path))]).changes.files_added
     return ids_of(file)
 
 
