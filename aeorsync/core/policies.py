@@ -107,10 +107,10 @@ class PolicyTable:
         # The policies as they were set, by folder.
         self.stated: Final = dict(sorted(known.items()))
         self.private_roots: Final = frozenset(private_roots)
-        applied = {_composed(folder): policy for folder, policy in self.stated.items()}
+        applied = {_to_nfc_path(folder): policy for folder, policy in self.stated.items()}
         for root in sorted(self.private_roots):
-            store = _composed(store_of(root))
-            applied[store] = _for_store(applied[_composed(root)], applied.get(store))
+            store = _to_nfc_path(store_of(root))
+            applied[store] = _for_store(applied[_to_nfc_path(root)], applied.get(store))
         # The same policies plus those that stores inherit, by the NFC form of the folder.
         self.all: Final = dict(sorted(applied.items()))
         self._at: dict[TreePath, PathPolicy] = {}
@@ -132,7 +132,7 @@ class PolicyTable:
         """Return the effective policy of a path."""
         if not self._at:
             return DEFAULT_POLICY
-        path = _composed(path)
+        path = _to_nfc_path(path)
         while path != ROOT:
             if path in self._at:
                 return self._at[path]
@@ -166,7 +166,7 @@ class PolicyTable:
         return content_hash(msgspec.msgpack.encode(known)).hex()[:_MARK_DIGITS]
 
 
-def _composed(path: TreePath) -> TreePath:
+def _to_nfc_path(path: TreePath) -> TreePath:
     return TreePath(composed(path))
 
 
