@@ -52,7 +52,10 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
         return None
     raw = _from_text(text)
     body, tag = raw[:-TAG_SIZE], raw[-TAG_SIZE:]
-    if not hmac.compare_digest(tag, _compute_etag_mac(secret, path, body)) or _to_text(raw) != text:
+    if (
+        not hmac.compare_digest(tag, _compute_etag_mac(secret, path, body))
+        or _to_text(raw) != text
+    ):
         return None
     try:
         vector: Vector = _DECODER.decode(body)

@@ -443,8 +443,8 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
         except BadRequestError as error:
             raise BadRequestError(f"{text[:_MAX_SHOWN]!r}: {error.message}") from error
         found.append(text)
-        # Only programs escape a hyphen (`paths.path_to_literal_glob`), and they request folder contents
-        # separately.
+        # Only programs escape a hyphen (`paths.path_to_literal_glob`), and they request folder
+        # contents separately.
         if is_literal_path(text) and "\\-" not in text:
             found.append(f"{text.rstrip('/')}/**")
     return tuple(dict.fromkeys(found))

@@ -81,7 +81,9 @@ def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
     """
     if not has_mark(previous):
         return stored_type
-    return _with_mode_mark(stored_type, closed(stored_type) | (0 if is_exact else closed(previous)))
+    return _with_mode_mark(
+        stored_type, closed(stored_type) | (0 if is_exact else closed(previous))
+    )
 
 
 def _with_mode_mark(stored_type: str, closed_to: int) -> str:

@@ -78,7 +78,9 @@ class Diary:
 
     def chunks(self, path: str) -> list[bytes]:
         """The ids of the seal and the pieces of a file."""
-        (file,) = self.call(lambda client: vault.list_files(client, [path_to_literal_glob(self.hidden(path))]))
+        (file,) = self.call(
+            lambda client: vault.list_files(client, [path_to_literal_glob(self.hidden(path))])
+        )
         return vault.ids_of(file)
 
     def put(self, path: str, ids: list[bytes], *more: bytes) -> None:

@@ -275,7 +275,9 @@ class PartialDownload:
         expected = self._entry.content_hash
         if self.size != self._entry.size or (expected and expected != self._hasher.hexdigest()):
             self._discard_corrupt()
-        mode = restrict_mode(stat.S_IMODE(os.fstat(self._file).st_mode), self._restricted_mode_bits)
+        mode = restrict_mode(
+            stat.S_IMODE(os.fstat(self._file).st_mode), self._restricted_mode_bits
+        )
         if self._entry.executable:
             # Users who may read it may execute it.
             mode |= (mode & 0o444) >> 2

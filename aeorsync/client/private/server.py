@@ -202,7 +202,12 @@ class PrivateServer:
         del paths, packed
         part = self.hide(self._part)
         kdf = f"{self._store}/{layout.KDF}"
-        globs = [_glob(part), _glob(part, "/**"), path_to_literal_glob(kdf), path_to_literal_glob(self.root)]
+        globs = [
+            _glob(part),
+            _glob(part, "/**"),
+            path_to_literal_glob(kdf),
+            path_to_literal_glob(self.root),
+        ]
         page = await self._calls.diff(cursor, globs, packed=True)
         reported = {
             one.path for name in Changes.__struct_fields__ for one in getattr(page.changes, name)

@@ -102,7 +102,12 @@ async def require_unused_path(calls: SyncCalls, root: str) -> None:
     """Raise `ConflictError` if the path of a new private folder already exists."""
     if not root.strip("/"):
         raise BadRequestError("the top folder cannot be private; name a folder in it")
-    if await list_changes(calls, [path_to_literal_glob(root), path_to_literal_glob(store_of(root))]) != Changes():
+    if (
+        await list_changes(
+            calls, [path_to_literal_glob(root), path_to_literal_glob(store_of(root))]
+        )
+        != Changes()
+    ):
         raise _exists_error(root)
 
 
@@ -181,7 +186,9 @@ async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
 
 async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]:
     """Return a folder's ``kdf.json`` and its readable key slots."""
-    files = await list_files(calls, [path_to_literal_glob(f"{store_of(root)}/{layout.KEYS}") + "/*"])
+    files = await list_files(
+        calls, [path_to_literal_glob(f"{store_of(root)}/{layout.KEYS}") + "/*"]
+    )
     data = await read_small(calls, files)
     kdf = parse_kdf(root, data.pop(f"{store_of(root)}/{layout.KDF}", None))
     members = []
@@ -240,7 +247,9 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
         OtherFolderError: An unencrypted folder is at the path of the marker file.
     """
     ignore_file = f"{store_of(root)}/{layout.IGNORE_FILE}"
-    there = await list_changes(calls, [path_to_literal_glob(root), path_to_literal_glob(ignore_file)])
+    there = await list_changes(
+        calls, [path_to_literal_glob(root), path_to_literal_glob(ignore_file)]
+    )
     if any(folder.path == root for folder in there.directories_added):
         raise OtherFolderError(
             f"{root} is private, and the node shows a plain folder there. Nothing was changed."

@@ -82,7 +82,13 @@ class _Rule:
     @classmethod
     def parse(cls, glob: str, permitted: str) -> "_Rule":
         parsed, target = Glob.parse(glob), fixed_part(glob)
-        rule = cls(parsed, parse_flags(permitted), target, _glob_literal_suffix(glob), f"{composed(target)}/")
+        rule = cls(
+            parsed,
+            parse_flags(permitted),
+            target,
+            _glob_literal_suffix(glob),
+            f"{composed(target)}/",
+        )
         if composed(glob) != glob:
             with suppress(BadRequestError):  # composing can break a range of bytes in brackets
                 return replace(rule, in_nfc=cls.parse(composed(glob), permitted))

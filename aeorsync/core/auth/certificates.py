@@ -130,7 +130,9 @@ class CertificateAuthority:
             at = shown.serial.signed + 1
         # After a restart, only the certificate records the names by which callers reached the
         # node.
-        return self._issue_certificate(key, shown.serial._replace(signed=at), (*names, *shown.names), now)
+        return self._issue_certificate(
+            key, shown.serial._replace(signed=at), (*names, *shown.names), now
+        )
 
     def read(self, pem: bytes) -> NodeCertificate:
         """Return a certificate that this authority signed, with its key.

@@ -53,13 +53,18 @@ def find_replaced(
         at = 0
         for name, size in run:
             if name in wanted and name not in found:
-                here = (*_overlapping_chunks(ahead, at, at + size), *_overlapping_chunks(back, at, at + size))
+                here = (
+                    *_overlapping_chunks(ahead, at, at + size),
+                    *_overlapping_chunks(back, at, at + size),
+                )
                 found[name] = tuple(dict.fromkeys(here))[:MAX_BASES]
             at += size
     return {name: bases for name, bases in found.items() if bases}
 
 
-def _changed_chunk_runs(new: Sequence[Reference], kept: Collection[bytes]) -> Iterator[tuple[int, int]]:
+def _changed_chunk_runs(
+    new: Sequence[Reference], kept: Collection[bytes]
+) -> Iterator[tuple[int, int]]:
     """Yield the start and end index of each run of chunks that are not in ``kept``."""
     start = 0
     for is_kept, run in groupby(name in kept for name, _ in new):

@@ -1,6 +1,6 @@
 """The key of a private folder, which encrypts names and content and selects chunk boundaries.
 
-    body  = codec (u8) ‖ length (u24) ‖ bytes ‖ zeros, up to `padded`
+    body  = codec (u8) ‖ length (u24) ‖ bytes ‖ zeros, up to `padded_size`
     nonce = first 24 bytes of keyed BLAKE3(body)
     piece = length of box (u32) ‖ nonce ‖ box = XChaCha20-Poly1305(body)
 
@@ -47,7 +47,7 @@ _PLAIN, _ZSTD = 0, 1
 _FOLDERS: Final = 4096
 
 
-def padded(size: int) -> int:
+def padded_size(size: int) -> int:
     """Return the padded length of a body, using Padmé with a minimum of 256 bytes."""
     size = max(size, 256)
     power = size.bit_length() - 1
@@ -90,7 +90,7 @@ class FolderKey(Chunking):
     def encrypt(self, use: Use, plain: Buffer) -> bytes:
         """Return the piece that holds at most `MAX_PLAIN` bytes."""
         size = len(plain)
-        body = b"".join((size.to_bytes(4, "big"), plain, bytes(padded(size + 4) - size - 4)))
+        body = b"".join((size.to_bytes(4, "big"), plain, bytes(padded_size(size + 4) - size - 4)))
         nonce = blake3(body, key=self._nonces[use]).digest(24)
         box = crypto_aead_xchacha20poly1305_ietf_encrypt(body, None, nonce, self._boxes[use])
         return b"".join((len(box).to_bytes(4, "big"), nonce, box))

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, Never
 import msgspec
 
 from aeorsync.core.chunks.chunking import PLAIN, Chunking
-from aeorsync.core.modes import restrict_mode, add_read_bits
+from aeorsync.core.modes import add_read_bits, restrict_mode
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, StaleError
 from aeorsync.folder.disk import names, temp_names
@@ -182,7 +182,9 @@ class StagedFile(msgspec.Struct):
         """
         if like is not None:
             like.apply_to(self.handle)
-        bits = (_PLAIN & self.mode) if like is None else add_read_bits(like.mode, opened & self.mode)
+        bits = (
+            (_PLAIN & self.mode) if like is None else add_read_bits(like.mode, opened & self.mode)
+        )
         bits = restrict_mode(bits, closed)
         with suppress(PermissionError):  # we own the file, so this disk has no modes
             os.fchmod(self.handle, with_executable(bits, executable=executable))
@@ -425,7 +427,9 @@ class Directory:
             mode = bits = found.st_mode & 0o777
             if seen.executable != executable:
                 bits = with_executable(mode, executable=executable)
-            if (bits := restrict_mode(add_read_bits(bits, opened & self.settings.mode), closed)) != mode:
+            if (
+                bits := restrict_mode(add_read_bits(bits, opened & self.settings.mode), closed)
+            ) != mode:
                 os.fchmod(handle, bits)
             os.utime(handle, ns=(mtime_ns, mtime_ns))
             if syncs:

@@ -276,7 +276,9 @@ async def require_not_converted(context: PassContext) -> None:
         return
     top = TreePath(context.scope.absolute(""))
     roots = {f"{path}{SUFFIX}/{KDF}": path for path in (top, *ancestors(top)) if path != "/"}
-    async for page in diff_pages(context.server.diff, None, [path_to_literal_glob(path) for path in roots]):
+    async for page in diff_pages(
+        context.server.diff, None, [path_to_literal_glob(path) for path in roots]
+    ):
         for file in page.changes.files_added:
             if root := roots.get(file.path):
                 raise BadRequestError(f"{root} is a private folder now: sync it with --private")

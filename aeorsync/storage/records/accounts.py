@@ -410,7 +410,9 @@ def no_user() -> NotFoundError:
 
 def _require_free_name(found: RecordEditor[UserRecord], wanted: UserRecord) -> None:
     for other in found.all():
-        if other.user_id != wanted.user_id and normalize_username(other.username) == normalize_username(wanted.username):
+        if other.user_id != wanted.user_id and normalize_username(
+            other.username
+        ) == normalize_username(wanted.username):
             raise ConflictError(f"there is a user {other.username} already; nothing was changed")
 
 

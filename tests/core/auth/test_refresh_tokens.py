@@ -18,7 +18,9 @@ token_status, join_records = refresh_tokens.token_status, refresh_tokens.join_re
 
 
 def token(n: int) -> RefreshToken:
-    return refresh_tokens.make_session_token(refresh_tokens.first_token(KEY, bytes(24)), n.to_bytes(16))
+    return refresh_tokens.make_session_token(
+        refresh_tokens.first_token(KEY, bytes(24)), n.to_bytes(16)
+    )
 
 
 def chain_of(*numbers: int, at: int = NOW) -> LoginSession:

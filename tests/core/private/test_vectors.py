@@ -9,7 +9,7 @@ from blake3 import blake3
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.private import seals
-from aeorsync.core.private.keys import FolderKey, padded
+from aeorsync.core.private.keys import FolderKey, padded_size
 from aeorsync.core.private.slots import Kdf, Slot, generated_passphrase
 
 FILE = Path(__file__).parents[3] / "docs/vectors/private.json"
@@ -36,7 +36,7 @@ def vectors():
         "slot": msgspec.json.encode(slot).decode(),
         "generated_passphrase_of_bytes_0_to_19": generated_passphrase(bytes(range(20))),
         "names": {path: key.hide(path) for path in ("2026", "2026/may.txt", "é" * 127 + "/a")},
-        "padded": {str(size): padded(size) for size in (4, 257, 1000, 65_537, 258_048)},
+        "padded": {str(size): padded_size(size) for size in (4, 257, 1000, 65_537, 258_048)},
         "file": {
             "path": file.path,
             "plain": plain.hex(),

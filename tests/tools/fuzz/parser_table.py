@@ -960,7 +960,9 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser(
         "sealed vector",
         lambda data: cursor_or_refusal(
-            seals.read_etag(SECRET, "/a", seals._to_text(data + seals._compute_etag_mac(SECRET, "/a", data)))
+            seals.read_etag(
+                SECRET, "/a", seals._to_text(data + seals._compute_etag_mac(SECRET, "/a", data))
+            )
         ),
         [PACK(VECTOR)],
         ("core.etags:read_etag",),
