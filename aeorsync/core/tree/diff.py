@@ -102,7 +102,7 @@ class LocalTree:
             node = self.read(child_id(node.values[0]))
         return node.keys[0]
 
-    def only(self, start: bytes, stop: bytes | None) -> Iterator[Difference]:
+    def local_only_differences(self, start: bytes, stop: bytes | None) -> Iterator[Difference]:
         """Yield local items with start <= key < stop, as differences that the peer lacks."""
         return ((key, value, None) for key, value in scan(self.root, self.read, start, stop))
 
@@ -127,7 +127,7 @@ class Descent:
             self._wanted.clear()
             self._level_of.clear()
         elif self._root == EMPTY:
-            return ours.only(b"", None)
+            return ours.local_only_differences(b"", None)
         return iter(())
 
     def wanted(self, limit: int) -> list[bytes]:
@@ -215,6 +215,6 @@ def _items_around_shared_nodes(
     """Yield the local items that lie outside the subtrees that both trees share."""
     for position, first in zip(positions, held, strict=True):
         if first is not None:
-            yield from ours.only(position.start, first)
+            yield from ours.local_only_differences(position.start, first)
             if position.is_edge:
-                yield from ours.only((position.last or b"") + b"\0", None)
+                yield from ours.local_only_differences((position.last or b"") + b"\0", None)
