@@ -157,9 +157,9 @@ class Descent:
         node = check_node(body, position)
         if node.level == 0:
             return _compare_leaf(node, position, ours)
-        return self._enter(children(position, node), ours)
+        return self._visit_positions(children(position, node), ours)
 
-    def _enter(self, positions: list[TreePosition], ours: LocalTree) -> Iterator[Difference]:
+    def _visit_positions(self, positions: list[TreePosition], ours: LocalTree) -> Iterator[Difference]:
         held = [ours.first_key(position) for position in positions]
         for position, first in zip(positions, held, strict=True):
             if first is None:
