@@ -119,7 +119,7 @@ class Descent:
         self._wanted: dict[int, dict[bytes, TreePosition]] = {}
         self._level_of: dict[bytes, int] = {}
         if root != EMPTY:
-            self._want(TreePosition(root), _ROOT_LEVEL)
+            self._mark_wanted(TreePosition(root), _ROOT_LEVEL)
 
     def begin(self, ours: LocalTree) -> Iterator[Difference]:
         """Compare the roots, and return the differences known from them alone; call this first."""
@@ -163,10 +163,10 @@ class Descent:
         held = [ours.first_key(position) for position in positions]
         for position, first in zip(positions, held, strict=True):
             if first is None:
-                self._want(position, position.level or 0)
+                self._mark_wanted(position, position.level or 0)
         return _items_around_shared_nodes(positions, held, ours)
 
-    def _want(self, position: TreePosition, level: int) -> None:
+    def _mark_wanted(self, position: TreePosition, level: int) -> None:
         if position.name in self._level_of:
             raise BadRequestError("a tree holds one node in two places")
         self._level_of[position.name] = level
