@@ -83,20 +83,20 @@ class Finder:
 
     def get(self, key: bytes) -> bytes | None:
         """The value at ``key``, or None."""
-        self._go_to(key)
+        self._load_leaf(key)
         keys = self._keys
         at = bisect_left(keys, key)
         return self._values[at] if at < len(keys) and keys[at] == key else None
 
     def first(self, start: bytes) -> bytes | None:
         """Return the first key that is not before ``start``; None past the last one."""
-        self._go_to(start)
+        self._load_leaf(start)
         keys = self._keys
         at = bisect_left(keys, start)
         # Past the last key of a tree the leaf is empty; any other ends at or after ``start``.
         return keys[at] if at < len(keys) else None
 
-    def _go_to(self, key: bytes) -> None:
+    def _load_leaf(self, key: bytes) -> None:
         """Read the leaf that covers ``key``, unless it is already cached."""
         if self._low < key and (self._high is None or key <= self._high):
             return
