@@ -219,7 +219,7 @@ class _CopyUpdater:
         obsolete = {path: copy for path, copy in known.items() if copy.version not in versions}
         names = [
             by_version.get(loser.version)
-            or await bridge.run(self._adopt, loser, obsolete)
+            or await bridge.run(self._reuse_existing_copy, loser, obsolete)
             or await self._write(loser)
             for loser in filter(_needs_copy, self._losers)
         ]
@@ -240,7 +240,7 @@ class _CopyUpdater:
             self._context.ledger.clear_pending([self._path])
         return was_noted
 
-    def _adopt(self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]) -> str | None:
+    def _reuse_existing_copy(self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]) -> str | None:
         """Return the path of an existing file that contains this version, and record it."""
         ledger = self._context.ledger
         for path, copy in obsolete.items():
