@@ -317,7 +317,7 @@ class Directory:
             self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode
         )
 
-    def restage(self, name: str) -> StagedFile | None:
+    def reopen_staged(self, name: str) -> StagedFile | None:
         """Open a file that an earlier run staged; None when it is gone, or not only ours."""
         found = temp_names.parse(name)
         if found is None or (found.tag, found.role) != (self.settings.tag, "s"):

@@ -255,7 +255,7 @@ class LargeDownload(_Download):
     def _open(self, folder: Directory) -> _PartialFile:
         ledger, content = self.context.ledger, self.step.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
-        file = folder.restage(part.temp) if part else None
+        file = folder.reopen_staged(part.temp) if part else None
         writing = super()._open(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:

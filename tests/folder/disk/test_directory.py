@@ -200,15 +200,15 @@ def test_a_staged_file_is_not_resumed_if_it_is_hard_linked_or_a_symlink(
     with closing(folder.stage()) as staged:
         staged.write(b"half")
         name, staged.name = staged.name, ""  # keeps the file on close
-    with closing(folder.restage(name)) as again:
+    with closing(folder.reopen_staged(name)) as again:
         assert again.size == 4
         again.name = ""
     (tmp_path / "outside").hardlink_to(root.path / name)
-    assert folder.restage(name) is None
+    assert folder.reopen_staged(name) is None
     (root.path / name).unlink()
     (root.path / name).symlink_to(tmp_path / "outside")
-    assert folder.restage(name) is None
-    assert folder.restage("file") is None
+    assert folder.reopen_staged(name) is None
+    assert folder.reopen_staged("file") is None
 
 
 def test_reading_a_file_leaves_its_access_time(root: SafeRoot, folder: Directory) -> None:
