@@ -373,7 +373,7 @@ class Directory:
         """Delete a file or a symlink; after any error it is kept."""
         self._require_not_moved()
         self._require_unchanged(name, expected)
-        os.unlink(self._displace(name, expected), dir_fd=self.handle)
+        os.unlink(self._rename_to_temp(name, expected), dir_fd=self.handle)
 
     def move(self, name: str, folder: "Directory", to_name: str, expected: Fingerprint) -> None:
         """Give a file, symlink or folder a name that is free; after any error both stay."""
@@ -454,7 +454,7 @@ class Directory:
             else:
                 return wanted
 
-    def _displace(self, name: str, expected: Fingerprint) -> str:
+    def _rename_to_temp(self, name: str, expected: Fingerprint) -> str:
         """Give an entry a temporary name, if it is as expected; return that name."""
         temp_name = temp_names.displaced_name(self.settings.tag)
         with self._expecting(name):
@@ -510,7 +510,7 @@ class Directory:
         self, staged: StagedFile, name: str, expected: Fingerprint
     ) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
-        temp_name = self._displace(name, expected)
+        temp_name = self._rename_to_temp(name, expected)
         try:
             # After a crash here, the next run gives the user's file its name back.
             self._put_new(staged, name)
