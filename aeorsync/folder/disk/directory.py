@@ -557,12 +557,12 @@ class Directory:
             return after is not None and after.equals_ignoring_ctime(expected)
 
     @cached_property
-    def _itself(self) -> os.stat_result:
+    def _stat_self(self) -> os.stat_result:
         return os.fstat(self.handle)
 
     def _require_not_moved(self) -> None:
         """Raise if the directory was moved, because it may now be outside the root."""
-        if not self.settings.leads_to(self.path, self._itself):
+        if not self.settings.leads_to(self.path, self._stat_self):
             shown = local.printable(self.path)
             raise ChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 
