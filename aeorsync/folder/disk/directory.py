@@ -380,7 +380,7 @@ class Directory:
         folder._require_not_moved()  # noqa: SLF001 - a folder like this one
         self._require_unchanged(name, expected)
         try:
-            with self._expecting(name):
+            with self._missing_as_changed(name):
                 inode = rename.rename_new(self.handle, name, folder.handle, to_name)
         except FileExistsError:
             folder.require_exact(to_name)
@@ -457,7 +457,7 @@ class Directory:
     def _rename_to_temp(self, name: str, expected: Fingerprint) -> str:
         """Give an entry a temporary name, if it is as expected; return that name."""
         temp_name = temp_names.displaced_name(self.settings.tag)
-        with self._expecting(name):
+        with self._missing_as_changed(name):
             inode = rename.rename_new(self.handle, name, self.handle, temp_name)
         if not self._is_unchanged(temp_name, expected.with_inode(inode)):
             self.restore_name(temp_name, name)
@@ -494,7 +494,7 @@ class Directory:
         rename.replace(self.handle, staged.name, self.handle, armed)
         staged.name = armed
         try:
-            with self._expecting(name):
+            with self._missing_as_changed(name):
                 rename.exchange(self.handle, armed, self.handle, name)
         except rename.NoExchangeError:
             self._put_over_without_exchange(staged, name, expected)
@@ -580,7 +580,7 @@ class Directory:
             self._raise_changed(name)
 
     @contextmanager
-    def _expecting(self, name: str) -> Iterator[None]:
+    def _missing_as_changed(self, name: str) -> Iterator[None]:
         """Raise `ChangedError` in place of `FileNotFoundError`."""
         try:
             yield
