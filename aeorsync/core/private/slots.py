@@ -68,7 +68,7 @@ class Kdf(msgspec.Struct, frozen=True):
     def stretch(self, passphrase: str) -> "PassphraseKeys":
         """Derive the keys of a passphrase. This takes about a second and `memory` bytes."""
         if _GENERATED.fullmatch(passphrase.strip()):  # copied from paper, in any case
-            passphrase = _grouped(re.sub(r"[-\s]", "", passphrase).lower())
+            passphrase = _hyphenate_groups(re.sub(r"[-\s]", "", passphrase).lower())
         secret = unicodedata.normalize("NFC", passphrase).encode(errors="surrogateescape")
         try:
             both = argon2id.kdf(2 * KEY_SIZE, secret, self.salt, self.passes, self.memory)
@@ -118,8 +118,8 @@ class Slot(msgspec.Struct, frozen=True):
 
 def generated_passphrase(random: bytes) -> str:
     """Return a passphrase to write down, of `GENERATED_SIZE` random bytes."""
-    return _grouped(base64.b32encode(random).decode().lower())
+    return _hyphenate_groups(base64.b32encode(random).decode().lower())
 
 
-def _grouped(letters: str) -> str:
+def _hyphenate_groups(letters: str) -> str:
     return "-".join(letters[at : at + 4] for at in range(0, len(letters), 4))
