@@ -31,7 +31,7 @@ from typing import Protocol
 import msgspec
 import re2  # type: ignore[import-untyped]  # ships no types; `_Pattern` is what we use
 
-from aeorsync.core.protection import composed
+from aeorsync.core.protection import to_nfc
 from aeorsync.core.start_times import start_of
 from aeorsync.errors import BadRequestError
 
@@ -399,7 +399,7 @@ class Filter(msgspec.Struct, frozen=True):
         if self.excluded is not None and self.excluded.matches(path):
             return False
         in_nfc = self.excluded_in_nfc
-        return in_nfc is None or path.isascii() or not in_nfc.matches(composed(path))
+        return in_nfc is None or path.isascii() or not in_nfc.matches(to_nfc(path))
 
     def path_prefixes(self) -> list[bytes]:
         """Return prefixes such that every accepted path starts with one of them."""
@@ -422,7 +422,7 @@ class Filter(msgspec.Struct, frozen=True):
 
 def _in_nfc(texts: Sequence[str]) -> Globs | None:
     """Return the NFC form of the non-ASCII globs that are not negated, or None."""
-    chosen = [composed(text) for text in texts if not (text.isascii() or text.startswith("!"))]
+    chosen = [to_nfc(text) for text in texts if not (text.isascii() or text.startswith("!"))]
     with suppress(BadRequestError):  # composing can break a range of bytes in brackets
         return Globs.parse(chosen) if chosen else None
     return None

@@ -28,7 +28,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import ROOT, TreePath, parent, parse
-from aeorsync.core.protection import composed, store_of
+from aeorsync.core.protection import to_nfc, store_of
 from aeorsync.errors import BadRequestError
 
 Conflicts = Literal["keep", "newest"]
@@ -141,7 +141,7 @@ class PolicyTable:
 
     def stated_folder(self, folder: TreePath) -> TreePath:
         """Return a folder in the Unicode form in which its policy was set, if it has one."""
-        same = (one for one in self.stated if composed(one) == composed(folder))
+        same = (one for one in self.stated if to_nfc(one) == to_nfc(folder))
         return folder if folder in self.stated else next(same, folder)
 
     @property
@@ -167,7 +167,7 @@ class PolicyTable:
 
 
 def _to_nfc_path(path: TreePath) -> TreePath:
-    return TreePath(composed(path))
+    return TreePath(to_nfc(path))
 
 
 def _for_store(policy: Policy, own: Policy | None) -> Policy:

@@ -54,7 +54,7 @@ def enclosing_stores(path: str) -> Iterator[tuple[TreePath, str]]:
         found = split_store_path(root.rpartition("/")[0])
 
 
-def composed(text: str) -> str:
+def to_nfc(text: str) -> str:
     """Return the form in which paths and globs are compared: NFC."""
     return text if text.isascii() else _composed(text)
 
@@ -66,7 +66,7 @@ def _composed(text: str) -> str:
 
 def unicode_forms(text: str) -> tuple[str, ...]:
     """Return a text as it is, composed and decomposed, without duplicates."""
-    return tuple(dict.fromkeys((text, composed(text), unicodedata.normalize("NFD", text))))
+    return tuple(dict.fromkeys((text, to_nfc(text), unicodedata.normalize("NFD", text))))
 
 
 def spellings(path: str) -> Iterable[TreePath]:

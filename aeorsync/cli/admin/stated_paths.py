@@ -17,7 +17,7 @@ from aeorsync.config.settings import Target
 from aeorsync.core.globs import fixed_part
 from aeorsync.core.paths import ROOT, TreePath, fold, join, parse, to_names
 from aeorsync.core.private.layout import is_marker_type
-from aeorsync.core.protection import composed
+from aeorsync.core.protection import to_nfc
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import printable
 
@@ -50,7 +50,7 @@ def _check(node: Target, path: TreePath) -> str | None:
         )
     if found.path is None:
         return f"for {path} matches nothing: that path does not exist on the node now."
-    if composed(found.path) != composed(path):
+    if to_nfc(found.path) != to_nfc(path):
         return f"for {path} does not apply to {found.path}: letter case matters."
     return None
 
@@ -65,7 +65,7 @@ async def _find(client: "BaseClient", path: TreePath) -> _Match:
             alike = [one async for one in client.list(found) if fold(one.name) == fold(name)]
             if not alike:
                 return _Match()
-            entry = min(alike, key=lambda one: composed(one.name) != composed(name))
+            entry = min(alike, key=lambda one: to_nfc(one.name) != to_nfc(name))
         found = TreePath(entry.path)
         if depth < len(names) and not entry.is_folder:
             return _Match(private_root=found if is_marker_type(entry.content_type) else None)

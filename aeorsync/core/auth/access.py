@@ -32,7 +32,7 @@ from blake3 import blake3
 from aeorsync.core.globs import Glob, escape, fixed_part, is_literal_path
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.protection import (
-    composed,
+    to_nfc,
     enclosing_stores,
     spellings,
     split_store_path,
@@ -87,11 +87,11 @@ class _Rule:
             parse_flags(permitted),
             target,
             _glob_literal_suffix(glob),
-            f"{composed(target)}/",
+            f"{to_nfc(target)}/",
         )
-        if composed(glob) != glob:
+        if to_nfc(glob) != glob:
             with suppress(BadRequestError):  # composing can break a range of bytes in brackets
-                return replace(rule, in_nfc=cls.parse(composed(glob), permitted))
+                return replace(rule, in_nfc=cls.parse(to_nfc(glob), permitted))
         return rule
 
     def matches(self, path: str, nfc_path: str) -> bool:
@@ -128,11 +128,11 @@ class _Rule:
 
     def is_within(self, folder: str) -> bool:
         """Whether the glob begins with ``folder``, and so matches nothing outside it."""
-        return self.prefix.startswith(f"{composed(folder)}/")
+        return self.prefix.startswith(f"{to_nfc(folder)}/")
 
     def is_about(self, path: str) -> bool:
         """Whether the glob is ``path``, or has its first wildcard directly below it."""
-        return self.prefix == f"{composed(path)}/"
+        return self.prefix == f"{to_nfc(path)}/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +174,7 @@ class Rules:
         return flags
 
     def _compute_allowed_ops(self, path: str) -> frozenset[Op]:
-        nfc_path = composed(path)
+        nfc_path = to_nfc(path)
         rule = next((rule for rule in self.rules if rule.matches(path, nfc_path)), None)
         flags = frozenset() if rule is None else rule.flags
         if not self.covers_stores:
@@ -197,7 +197,7 @@ class Rules:
         """Return the rule of a private folder, if it precedes the store path's ``own`` rule."""
         if own is not None and own.is_within(store_of(root)):
             return None
-        earlier, nfc_root, nfc_path = self._before(own), composed(root), composed(root + rest)
+        earlier, nfc_root, nfc_path = self._before(own), to_nfc(root), to_nfc(root + rest)
         for_inside = (one for one in earlier if one.matches(root + rest, nfc_path))
         for_marker = (one for one in earlier if one.is_about(root) and one.matches(root, nfc_root))
         return next(chain(for_inside, for_marker), None)
@@ -212,7 +212,7 @@ class Rules:
             root, rest = in_store
             if Op.LIST in self.flags(path) or (not rest and self.may_enter(root)):
                 return True
-        nfc_path = composed(path)
+        nfc_path = to_nfc(path)
         for rule in self.rules:
             if rule.matches(path, nfc_path):
                 flags = rule.flags if in_store is None else self.flags(path)
@@ -223,9 +223,9 @@ class Rules:
 
     def may_inside(self, folder: TreePath, op: Op) -> bool:
         """See `Access.may_inside`."""
-        inside = TreePath(composed(folder))
+        inside = TreePath(to_nfc(folder))
         for rule in self.rules:
-            text, target = rule.glob.text, TreePath(composed(rule.target) or ROOT)
+            text, target = rule.glob.text, TreePath(to_nfc(rule.target) or ROOT)
             is_above = is_inside(inside, target) and not is_literal_path(text)
             if is_above and (text == _ALL or is_literal_path(text.removesuffix(f"/{_ALL}"))):
                 return op in rule.flags
