@@ -56,11 +56,11 @@ def enclosing_stores(path: str) -> Iterator[tuple[TreePath, str]]:
 
 def to_nfc(text: str) -> str:
     """Return the form in which paths and globs are compared: NFC."""
-    return text if text.isascii() else _composed(text)
+    return text if text.isascii() else _normalize_nfc(text)
 
 
 @lru_cache(64)  # each of up to 100 rules asks about the same path
-def _composed(text: str) -> str:
+def _normalize_nfc(text: str) -> str:
     return unicodedata.normalize("NFC", text)
 
 
