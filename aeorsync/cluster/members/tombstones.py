@@ -31,7 +31,7 @@ from aeorsync.core.replication.knowledge import (
     deleted_at_ms,
     is_tombstone,
     is_within,
-    knows,
+    knows_all_versions,
     knows_past,
     to_vector,
 )
@@ -208,16 +208,16 @@ class TombstoneCollector:
                     or not knows_past(known, entry)
                 ):
                     continue
-                if all(knows(vector, entry) for vector in vectors):
+                if all(knows_all_versions(vector, entry) for vector in vectors):
                     droppable.append((key, entry))
                     if len(droppable) >= BATCH:
                         break
                     continue
                 waiting += 1
-                must_publish = must_publish or not knows(ours or {}, entry)
+                must_publish = must_publish or not knows_all_versions(ours or {}, entry)
                 if answers and len(unheard) < MAX_POLLED and key not in self._polls.kept:
                     pairs = zip(members, vectors, strict=True)
-                    by = frozenset(node for node, vector in pairs if not knows(vector, entry))
+                    by = frozenset(node for node, vector in pairs if not knows_all_versions(vector, entry))
                     if self._node not in by and can_poll(by, everybody, answers):
                         unheard.append(UnacknowledgedTombstone(key, entry, by))
         can_publish = to_vector(known) is not None

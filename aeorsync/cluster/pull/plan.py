@@ -15,7 +15,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import fresh_versions, visible_versions
 from aeorsync.core.paths import ROOT, parse_key
-from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows
+from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows_all_versions
 from aeorsync.core.start_times import is_older
 from aeorsync.core.versions import Content, Entry, Kind, Version, parse_entry
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
@@ -184,7 +184,7 @@ def _read_item(
     if ours is None and start_ms is not None and is_older(entry, start_ms):
         return None
     fresh = fresh_versions(ours, entry)
-    if not fresh or (ours is None and is_tombstone(entry) and knows(known, entry)):
+    if not fresh or (ours is None and is_tombstone(entry) and knows_all_versions(known, entry)):
         # Do not re-add a tombstone that all members acknowledged and this node then dropped.
         return None
     if repository.is_too_far_ahead(entry):

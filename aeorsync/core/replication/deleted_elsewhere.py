@@ -20,7 +20,7 @@ communicate, so a deletion on one does not automatically apply to the other (``a
 from enum import Enum
 
 from aeorsync.core.merge import join, visible_versions
-from aeorsync.core.replication.knowledge import Knowledge, knows
+from aeorsync.core.replication.knowledge import Knowledge, knows_all_versions
 from aeorsync.core.versions import Entry
 
 
@@ -41,7 +41,7 @@ def decide_outcome(
     ``apart`` is true if the two nodes were in different clusters until now.
     """
     if deletion is None:
-        return FileOutcome.ASKED if knows(known, file) else FileOutcome.STAYS
+        return FileOutcome.ASKED if knows_all_versions(known, file) else FileOutcome.STAYS
     if visible_versions(join(file, deletion)).is_live:
         return FileOutcome.STAYS
     return FileOutcome.ASKED if apart else FileOutcome.DELETED

@@ -58,7 +58,7 @@ def is_within(some: Knowledge, all_: Knowledge) -> bool:
     return all(all_.get(incarnation, 0) >= n for incarnation, n in some.items())
 
 
-def knows(knowledge: Knowledge, entry: Entry) -> bool:
+def knows_all_versions(knowledge: Knowledge, entry: Entry) -> bool:
     """Whether every version of an entry is known."""
     return all(knowledge.get(v.incarnation, 0) >= v.n for v in entry.versions)
 
