@@ -16,7 +16,7 @@ then stays paused until it is resumed.
     PAUSED          paused          paused          paused          paused
     RESUMED         disconnected    honeymoon       active          disconnected
 
-A dash means that the event arrived late and changes nothing. `diagram` renders the table for
+A dash means that the event arrived late and changes nothing. `render_state_diagram` renders the table for
 `docs/design.md`.
 
 The clocks have *settled* when they were compared often enough, are at most 30 s apart, and the
@@ -72,7 +72,7 @@ def next_state(state: LinkState, event: LinkEvent) -> LinkState | None:
     return _TABLE[event][_COLUMN[state]]
 
 
-def diagram() -> str:
+def render_state_diagram() -> str:
     """Return the table as a Mermaid diagram; events between the same two states share an arrow."""
     arrows: dict[tuple[LinkState, LinkState], list[str]] = {}
     for event, row in _TABLE.items():

@@ -7,7 +7,7 @@ from aeorsync.core.replication.peer_state import (
     ClockSample,
     LinkEvent,
     LinkState,
-    diagram,
+    render_state_diagram,
     estimate,
     next_state,
     unsettled_reason,
@@ -100,7 +100,7 @@ def test_high_jitter_prevents_settling_but_one_slow_probe_is_tolerated() -> None
 
 
 def test_the_diagram_has_an_arrow_for_every_cell_of_the_table() -> None:
-    lines = diagram().splitlines()
+    lines = render_state_diagram().splitlines()
     drawn = {
         (*line.strip().partition(":")[0].split(" --> "), event)
         for line in lines[2:]
