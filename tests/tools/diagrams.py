@@ -12,7 +12,7 @@ BLOCK = re.compile(r"(<!-- drawn by scripts/fix: links -->\n).*?(<!-- end -->\n)
 
 def drawn(text: str) -> str:
     """Return a page with its diagrams as the tables have them now."""
-    made = f"```mermaid\n{peer_state.render_state_diagram()}\n```\n\n{peer_state.meanings()}\n"
+    made = f"```mermaid\n{peer_state.render_state_diagram()}\n```\n\n{peer_state.render_event_legend()}\n"
     page, count = BLOCK.subn(lambda found: found[1] + made + found[2], text)
     if count != 1:
         sys.exit(f"{PAGE.name} has no place for the diagram of links")

@@ -88,7 +88,7 @@ def render_state_diagram() -> str:
     return "\n".join(("stateDiagram-v2", f"    [*] --> {LinkState.DISCONNECTED.value}", *lines))
 
 
-def meanings() -> str:
+def render_event_legend() -> str:
     """Return the meaning of each event of the diagram, as a list in Markdown."""
     return "\n".join(f"- `{event.name}`: {event.value}" for event in LinkEvent)
 
