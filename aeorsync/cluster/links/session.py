@@ -39,7 +39,7 @@ from aeorsync.core.replication.peer_state import (
     ClockEstimate,
     ClockSample,
     LinkEvent,
-    estimate,
+    estimate_peer_clock,
     unsettled_reason,
 )
 from aeorsync.errors import (
@@ -408,7 +408,7 @@ class PeerClock:
     @property
     def estimate(self) -> ClockEstimate:
         """Offset, round trip and jitter, estimated from all comparisons."""
-        return estimate(self._samples)
+        return estimate_peer_clock(self._samples)
 
     def can_skip_probe(self, reported_ms: int) -> bool:
         """Check the time in a heartbeat; return whether the next probe can be skipped."""

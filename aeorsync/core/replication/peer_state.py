@@ -133,7 +133,7 @@ or to a busy node) causes a jitter of 10 / 7 s, which is tolerated. Two cause 20
 timeouts and heartbeats are meaningless."""
 
 
-def estimate(samples: Sequence[ClockSample]) -> ClockEstimate:
+def estimate_peer_clock(samples: Sequence[ClockSample]) -> ClockEstimate:
     """Estimate a peer's clock from samples, oldest first.
 
     The offset is the mean over the quarter of the samples (at least one) with the shortest round
