@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final
 
 from aeorsync.cluster.peers.records import UnlinkedNodes
-from aeorsync.core.replication.topology import part_of
+from aeorsync.core.replication.topology import nodes_in_same_part
 from aeorsync.errors import (
     AeorError,
     ConflictError,
@@ -116,7 +116,7 @@ class Roster:
     async def unfiltered_group(self) -> set[int]:
         """Return this node and all nodes that no filter or one-way link separates from it."""
         facts = await bridge.run(self.facts.all)
-        return part_of(
+        return nodes_in_same_part(
             self.node_id,
             {node_id: fact.linked for node_id, fact in facts.items()},
             {node_id: fact.limited for node_id, fact in facts.items()},

@@ -26,7 +26,7 @@ class Topology(StrEnum):
     EXPLICIT = "explicit"
 
 
-def part_of(
+def nodes_in_same_part(
     node_id: int,
     linked: Mapping[int, Collection[int]],
     limited: Mapping[int, Collection[int]],

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.replication.topology import part_of
+from aeorsync.core.replication.topology import nodes_in_same_part
 
 CHAIN = {1: [2], 2: [3], 3: [4]}
 """Links that are known at one end only."""
@@ -23,8 +23,8 @@ def test_restriction_at_either_end_partitions_nodes_without_another_connection(
 ) -> None:
     for part in parts:
         for node in part:
-            assert part_of(node, CHAIN, limited) == part
+            assert nodes_in_same_part(node, CHAIN, limited) == part
 
 
 def test_unconnected_node_forms_its_own_part() -> None:
-    assert part_of(9, CHAIN, {}) == {9}
+    assert nodes_in_same_part(9, CHAIN, {}) == {9}
