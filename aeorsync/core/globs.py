@@ -32,7 +32,7 @@ import msgspec
 import re2  # type: ignore[import-untyped]  # ships no types; `_Pattern` is what we use
 
 from aeorsync.core.protection import to_nfc
-from aeorsync.core.start_times import start_of
+from aeorsync.core.start_times import start_time_from_excludes
 from aeorsync.errors import BadRequestError
 
 MAX_GLOB = 1024  # bytes of UTF-8
@@ -380,7 +380,7 @@ class Filter(msgspec.Struct, frozen=True):
         return cls(
             Globs.parse(included) if included else None,
             Globs.parse(excluded) if excluded else None,
-            start_of(excluded or ()),
+            start_time_from_excludes(excluded or ()),
             _in_nfc(excluded or ()),
         )
 

@@ -40,7 +40,7 @@ def to_glob(at_ms: int) -> str:
     return f"{_GLOB}{text}"
 
 
-def start_of(excludes: Iterable[str]) -> int | None:
+def start_time_from_excludes(excludes: Iterable[str]) -> int | None:
     """Return the start time encoded in exclude globs, or None."""
     found = [_read(one[len(_GLOB) :]) or 0 for one in excludes if one.startswith(_GLOB)]
     return max(found, default=None)

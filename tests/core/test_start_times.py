@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.start_times import parse_start, start_of, to_glob
+from aeorsync.core.start_times import parse_start, start_time_from_excludes, to_glob
 from aeorsync.errors import BadRequestError
 
 NOW = 1_797_760_000_000
@@ -27,5 +27,5 @@ def test_invalid_start_time_is_rejected(stated: str | int) -> None:
 
 
 def test_a_start_time_survives_among_globs() -> None:
-    assert start_of(["/a", to_glob(AT + 1), "/b"]) == AT + 1
-    assert start_of(["/a", "/written before yesterday"]) is None
+    assert start_time_from_excludes(["/a", to_glob(AT + 1), "/b"]) == AT + 1
+    assert start_time_from_excludes(["/a", "/written before yesterday"]) is None
