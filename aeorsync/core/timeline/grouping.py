@@ -76,7 +76,7 @@ class _Burst:
 
 def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Group]:
     """Yield the entries for the changes in a directory of ``file_count`` files, newest first."""
-    steps = _steps(changes)
+    steps = _group_into_steps(changes)
     stop = len(steps)
     for burst in reversed(_merge_overlapping(_bursts(steps, file_count))):
         first = bisect_left(steps, burst.began, key=time_of)
@@ -89,7 +89,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Gr
     yield from _ordinary_groups(steps[:stop])
 
 
-def _steps(changes: Iterable[FileChange]) -> list[Step]:
+def _group_into_steps(changes: Iterable[FileChange]) -> list[Step]:
     commits: list[list[FileChange]] = []
     for when, same_time in groupby(sorted(changes, key=time_of), time_of):
         if commits and len(commits[-1]) > _LARGE_STEP and when - commits[-1][-1].when == 1:
