@@ -107,7 +107,7 @@ def _group_into_steps(changes: Iterable[FileChange]) -> list[Step]:
 
 def _bursts(steps: Sequence[Step], file_count: int) -> Iterator[_Burst]:
     for run in _harmful_runs(steps):
-        for part, is_cut in _split(run, file_count):
+        for part, is_cut in _split_damage_run(run, file_count):
             burst = _without_leading_edits(part, steps, file_count)
             harms = Counter([one.harm for step in burst for one in step.changes if one.harm])
             yield _Burst(burst[0].when, burst[-1].when, is_cut, harms)
@@ -148,7 +148,7 @@ def _is_damage(run: Sequence[Step], file_count: int) -> bool:
     )
 
 
-def _split(run: list[Step], file_count: int) -> Iterator[tuple[list[Step], bool]]:
+def _split_damage_run(run: list[Step], file_count: int) -> Iterator[tuple[list[Step], bool]]:
     """Yield the parts of a run that are damage, each with whether a cut precedes it."""
     waiting, work = [(run, False)], 0
     while waiting:
