@@ -171,7 +171,7 @@ def _best_cut(run: Sequence[Step]) -> int | None:
     """
     if len(run) == 1 or not _destroys_twice(run):
         return None
-    destroyed = [_destroyed(step) for step in run]
+    destroyed = [_destroyed_file_keys(step) for step in run]
     last_step = {key: at for at, keys in enumerate(destroyed) for key in keys}
     earlier: set[bytes] = set()
     shared: set[bytes] = set()  # those of `earlier` that a later step destroys
@@ -192,7 +192,7 @@ def _destroys_twice(run: Sequence[Step]) -> bool:
     """Whether two steps destroy the same file."""
     seen: set[bytes] = set()
     for step in run:
-        keys = _destroyed(step)
+        keys = _destroyed_file_keys(step)
         expected = len(seen) + len(keys)
         seen |= keys
         if len(seen) < expected:
@@ -200,7 +200,7 @@ def _destroys_twice(run: Sequence[Step]) -> bool:
     return False
 
 
-def _destroyed(step: Step) -> set[bytes]:
+def _destroyed_file_keys(step: Step) -> set[bytes]:
     """Return the keys of the files whose content a harmful step destroys, or is about to."""
     return {
         without_extension(one.key) if one.harm == "duplicated" else one.key
