@@ -58,9 +58,9 @@ def diff(
         if old_level and new_level and was == now:
             del left[-1], right[-1]
         elif old_level and old_level >= new_level:
-            left[-1:] = _parts(read_old(was), after)
+            left[-1:] = _items_after_key(read_old(was), after)
         elif new_level:
-            right[-1:] = _parts(read_new(now), after)
+            right[-1:] = _items_after_key(read_new(now), after)
         elif not right or (left and old_key < new_key):
             del left[-1]
             yield old_key, was, None
@@ -73,7 +73,7 @@ def diff(
                 yield old_key, was, now
 
 
-def _parts(node: Node, after: bytes) -> list[tuple[int, bytes, bytes]]:
+def _items_after_key(node: Node, after: bytes) -> list[tuple[int, bytes, bytes]]:
     """Return (level, key, value or child id) for the items after a key, right to left."""
     first = bisect_right(node.keys, after) if after else 0
     values = map(child_id, node.values) if node.level else node.values
