@@ -73,7 +73,7 @@ class Leaf(msgspec.Struct, frozen=True, gc=False):
 def precompute_leaves(items: Mapping[bytes, bytes]) -> dict[bytes, Leaf]:
     """Precompute for `edit` the leaves that the items would form alone, by first key."""
     work = _EditState(lambda _: EMPTY_NODE)
-    cutter = _Cutter(0, work)
+    cutter = _NodeSplitter(0, work)
     for key, value in sorted(items.items()):
         cutter.add(key, value)  # the rest after the last cut is no leaf yet
     return {
@@ -214,7 +214,7 @@ def _edit_level(
     at = 0
     while at < len(pending):
         cursor = _Cursor(root, level, pending[at][0], work)
-        cutter = _Cutter(level, work)
+        cutter = _NodeSplitter(level, work)
         while True:
             node = cursor.node
             work.dropped.add(cursor.name)
@@ -233,7 +233,7 @@ def _edit_level(
 
 
 def _merge_into(
-    cutter: "_Cutter",
+    cutter: "_NodeSplitter",
     node: Node,
     edits: list[tuple[bytes, bytes | None]],
     ahead: Mapping[bytes, Leaf],
@@ -259,7 +259,7 @@ def _merge_into(
     cutter.extend(keys, values, at, len(keys))
 
 
-class _Cutter:
+class _NodeSplitter:
     """Cuts a stream of ascending items into nodes by the two rules."""
 
     def __init__(self, level: int, work: _EditState) -> None:
@@ -351,7 +351,7 @@ def _build_upper_levels(top: int, items: dict[bytes, bytes | None], work: _EditS
     level = top
     while len(refs) > 1:
         level += 1
-        cutter = _Cutter(level, work)
+        cutter = _NodeSplitter(level, work)
         for key, ref in refs.items():
             cutter.add(key, ref)
         cutter.flush()
