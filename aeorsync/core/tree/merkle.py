@@ -109,7 +109,7 @@ def edit(
         changes = _edit_level(root, level, changes, work, {} if level else ahead or {})
         level += 1
     new_root = _build_upper_levels(top, changes, work) if level > top else root
-    return work.done(_collapse(new_root, work))
+    return work.done(_collapse_root(new_root, work))
 
 
 @dataclass(slots=True)
@@ -361,7 +361,7 @@ def _build_upper_levels(top: int, items: dict[bytes, bytes | None], work: _EditS
     return child_id(next(iter(refs.values())))
 
 
-def _collapse(root: bytes, work: _EditState) -> bytes:
+def _collapse_root(root: bytes, work: _EditState) -> bytes:
     """Drop roots with a single child, so the root is the lowest level with one node."""
     node = work.node(root)
     while node.level and len(node.keys) == 1:
