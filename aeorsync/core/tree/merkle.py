@@ -462,7 +462,7 @@ def _scan_leaves(
     yield zip(node.keys[at:end], node.values[at:end], strict=True)
 
 
-def cover(
+def summarize_range(
     root: bytes, read: Reader, start: bytes = b"", stop: bytes | None = None
 ) -> Iterator[bytes]:
     """Yield a summary of the items with start <= key < stop; equal summaries mean equal items.
@@ -481,6 +481,6 @@ def cover(
         elif is_within and at > first:
             yield value
         else:
-            yield from cover(child_id(value), read, start, stop)
+            yield from summarize_range(child_id(value), read, start, stop)
         if not is_within:
             return

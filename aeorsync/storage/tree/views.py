@@ -218,7 +218,7 @@ class View:
     def mark(self, folder: TreePath) -> bytes:
         """Return a hash that changes whenever anything live in a folder changes."""
         whole = blake3()
-        for part in merkle.cover(self.head.root, self._read, *below(to_key(folder))):
+        for part in merkle.summarize_range(self.head.root, self._read, *below(to_key(folder))):
             whole.update(len(part).to_bytes(4) + part)
         return whole.digest()
 

@@ -102,7 +102,7 @@ def test_diff_reports_all_differences_and_range_summaries_detect_them(
             row for row in expected if row[0] > low
         ]
         for stop in (high, None):
-            one, other = (list(merkle.cover(root, shelf.read, low, stop)) for root in (old, new))
+            one, other = (list(merkle.summarize_range(root, shelf.read, low, stop)) for root in (old, new))
             assert one != other or not any(low <= key < (stop or b"z") for key, *_ in expected)
 
 
@@ -136,12 +136,12 @@ def large() -> tuple[Shelf, bytes, list[bytes]]:
 
 def test_range_summary_is_short_and_independent_of_other_keys(large: tuple) -> None:
     shelf, root, keys = large
-    cover = list(merkle.cover(root, shelf.read, keys[3_000], keys[17_000]))
+    cover = list(merkle.summarize_range(root, shelf.read, keys[3_000], keys[17_000]))
     assert len(cover) < 1_000
     for at, is_same in ((10, True), (17_500, True), (9_000, False)):
         changed = shelf.grow({keys[at]: b"changed"}, root)
         assert (
-            list(merkle.cover(changed, shelf.read, keys[3_000], keys[17_000])) == cover
+            list(merkle.summarize_range(changed, shelf.read, keys[3_000], keys[17_000])) == cover
         ) is is_same
 
 
