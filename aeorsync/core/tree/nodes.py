@@ -65,7 +65,7 @@ def child_count(ref: bytes) -> int:
     return int.from_bytes(ref[32:])
 
 
-class Finder:
+class KeyFinder:
     """Looks up keys in one tree; not for use by several threads."""
 
     __slots__ = ("_high", "_keys", "_low", "_read", "_root", "_values")

@@ -17,7 +17,7 @@ from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.paths import MAX_PATH
-from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Dot, Version
 from aeorsync.storage.commit import range_records
 from aeorsync.storage.commit.path_state import State
@@ -57,7 +57,7 @@ class Arrivals:
     """Reads the arrival records of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
-        self._tombstones = Finder(view.head.graves, view.cache.read)
+        self._tombstones = KeyFinder(view.head.graves, view.cache.read)
         self._last: tuple[bytes, bytes, Arrival] | None = None
 
     def find(self, key: bytes, dot: Dot) -> Arrival | None:

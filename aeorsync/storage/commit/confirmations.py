@@ -10,7 +10,7 @@ from typing import Final
 
 from aeorsync.core import dots
 from aeorsync.core.paths import MAX_PATH
-from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Dot
 from aeorsync.storage.commit import range_records
 from aeorsync.storage.commit.draft import Draft
@@ -46,7 +46,7 @@ class Confirmations:
     """Reads the confirmations of one view. Not thread-safe."""
 
     def __init__(self, view: View) -> None:
-        self._tombstones = Finder(view.head.graves, view.cache.read)
+        self._tombstones = KeyFinder(view.head.graves, view.cache.read)
 
     def has(self, key: bytes, deletion: Dot) -> bool:
         """Whether a deletion of a path was confirmed."""

@@ -15,7 +15,7 @@ from aeorsync.core import dots, hlc
 from aeorsync.core.merge import Visible, join, maximal_versions, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import (
     Content,
     Dot,
@@ -93,8 +93,8 @@ class Draft:
         ``own_incarnation`` is the incarnation this process began, if any.
         """
         self.view = view  # the head this is built on, without any edits
-        self._live = Finder(view.head.root, view.cache.read)
-        self._dead = Finder(view.head.graves, view.cache.read)
+        self._live = KeyFinder(view.head.root, view.cache.read)
+        self._dead = KeyFinder(view.head.graves, view.cache.read)
         self.now_ms = now_ms
         self._incarnation = view.head.incarnation
         # Whether this process began the current incarnation.

@@ -14,7 +14,7 @@ to the root.
 from typing import Final, NamedTuple
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Content, Dot, Kind, Version, decode_entry
 from aeorsync.storage.commit.path_state import State
 from aeorsync.storage.tree.snapshot_records import SETTLED
@@ -58,7 +58,7 @@ def record_state(first: Dot, *, executable: bool = False, mtime: int = 0) -> Sta
     )
 
 
-def next_ranges(tombstones: Finder, start: bytes) -> list[StoredRange]:
+def next_ranges(tombstones: KeyFinder, start: bytes) -> list[StoredRange]:
     """Return the versions of the first record that ends at or after the key ``start``.
 
     Only records of the same kind, directory and incarnation are considered. A returned range may

@@ -33,7 +33,7 @@ from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, RECORDS, SEALED_TYPE, SUFFIX
 from aeorsync.core.restored import RESTORED
 from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
-from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
 from aeorsync.storage.commit.arrivals import default_arrival
 from aeorsync.storage.snapshots.path_changes import PastReader, change_of, deletion_of
@@ -74,8 +74,8 @@ class ChangeReader:
         self.path_count = self.file_count = self.version_count = 0
         self._view, self._before_ms = view, before_ms
         self._past_reader = PastReader(view, before_ms)
-        self._live = Finder(view.head.root, view.cache.read)
-        self._tombstones = Finder(view.head.graves, view.cache.read)
+        self._live = KeyFinder(view.head.root, view.cache.read)
+        self._tombstones = KeyFinder(view.head.graves, view.cache.read)
         self._keys: list[bytes] = []  # keys of all included paths
         self._last: list[FileChange] = []  # each is valid only until its path's history is read
         self._past: list[FileChange] = []  # changes of the paths whose history was read

@@ -14,7 +14,7 @@ from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.restored import RESTORED
 from aeorsync.core.timeline.changes import Action, FileChange, Harm
 from aeorsync.core.tree import merkle
-from aeorsync.core.tree.nodes import Finder
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.identity import SAVING_MS
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals, record_key
@@ -53,7 +53,7 @@ class PastReader:
         self._view, self._before_ms = view, before_ms
         self._first_late_name = _STAMP % min(make_stamp(before_ms), MAX_STAMP)
         self._arrivals = Arrivals(view)
-        self._records = Finder(view.head.graves, view.cache.read)
+        self._records = KeyFinder(view.head.graves, view.cache.read)
         self._directory, self._has_arrivals = b"", False
 
     def read(self, key: bytes, entry: Entry) -> PathPast:

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.tree.merkle import edit
-from aeorsync.core.tree.nodes import EMPTY, Finder, child_id, decode_node
+from aeorsync.core.tree.nodes import EMPTY, KeyFinder, child_id, decode_node
 from aeorsync.errors import CorruptError
 from tests.core.tree.shelves import Shelf, differences
 
@@ -69,7 +69,7 @@ def test_it_reads_like_a_sorted_map(seed: int) -> None:
     for root, model in states:
         assert list(merkle.scan(root, shelf.read)) == list(model.items())
         assert merkle.count(root, shelf.read) == len(model)
-        finder, keys = Finder(root, shelf.read), [*model, *KEYS[::9], b"", b"z"]
+        finder, keys = KeyFinder(root, shelf.read), [*model, *KEYS[::9], b"", b"z"]
         for low in (asked := draw.sample(keys, 8)) + sorted(asked):
             high = draw.choice([low, low + b"\0", draw.choice(keys)])
             expected = [(key, value) for key, value in model.items() if low <= key < high]
@@ -161,7 +161,7 @@ def test_edit_and_diff_touch_only_the_path_to_the_changed_key(
 def test_lookups_of_neighboring_keys_reuse_the_descent(large: tuple) -> None:
     shelf, root, keys = large
     most = (shelf.read(root).level + 1) * len(shelf.reachable(root))
-    finder, shelf.reads = Finder(root, shelf.read), 0
+    finder, shelf.reads = KeyFinder(root, shelf.read), 0
     assert all(finder.get(key) and not finder.get(key + b"!") for key in keys)
     before = shelf.reads
     assert not any(finder.get(b"z%d" % number) for number in range(1000))
