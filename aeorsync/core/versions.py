@@ -341,12 +341,12 @@ def _reference_problem(kind: int, content: Content) -> str:
         return "a symlink has no chunks"
     if len(content.refs) % REF_SIZE or len(content.refs) > MAX_REFS * REF_SIZE:
         return "the reference list is torn or too long"
-    if kind == Kind.FILE and _total(content.refs) != content.size:
+    if kind == Kind.FILE and _total_referenced_size(content.refs) != content.size:
         return "the references do not add up to the size"
     return ""
 
 
-def _total(refs: bytes) -> int:
+def _total_referenced_size(refs: bytes) -> int:
     if len(refs) == REF_SIZE:
         return int.from_bytes(refs[HASH_SIZE:])
     return sum(size for _, size in references(refs))
