@@ -67,7 +67,7 @@ def intersect_filters(one: Filters, other: Filters) -> Filters:
         excluded = (*excluded, _none_of(ours))
         ours = ()
     try:
-        return _checked(theirs or ours, excluded)
+        return _validate_filters(theirs or ours, excluded)
     except BadRequestError:
         return NOTHING
 
@@ -110,8 +110,8 @@ def _filter_of(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str])
     if 0 in layers:
         outside = (_none_of(opened),) if opened else ("/**",)
     if reopened:
-        return _checked((_none_of(closed), *reopened), (*outside, *closed_again))
-    return _checked((), (*outside, *closed))
+        return _validate_filters((_none_of(closed), *reopened), (*outside, *closed_again))
+    return _validate_filters((), (*outside, *closed))
 
 
 def _in_any_form(folder: str) -> str:
@@ -144,7 +144,7 @@ def _without_commas(glob: str) -> str:
     return found
 
 
-def _checked(included: tuple[str, ...], excluded: tuple[str, ...]) -> Filters:
+def _validate_filters(included: tuple[str, ...], excluded: tuple[str, ...]) -> Filters:
     excluded = tuple(dict.fromkeys(excluded))
     Filter.parse(included, excluded)  # rejects too many or too long globs
     return (included or None, excluded or None)
