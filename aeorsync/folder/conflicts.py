@@ -213,7 +213,7 @@ class _CopyUpdater:
         self._folder = local.parent(path)
 
     async def run(self) -> None:
-        known = _written(await bridge.run(self._context.ledger.copies_of, self._path))
+        known = _non_provisional_copies(await bridge.run(self._context.ledger.copies_of, self._path))
         by_version = {copy.version: path for path, copy in known.items()}
         versions = {loser.version for loser in self._losers}
         obsolete = {path: copy for path, copy in known.items() if copy.version not in versions}
@@ -250,7 +250,7 @@ class _CopyUpdater:
                 ledger.add_copy(path, loser.to_conflict_copy(self._path, touched))
                 return path
         with suppress(AeorError), self._context.root.at(self._path) as (folder, original):
-            taken = _written(ledger.copies_in(self._folder))
+            taken = _non_provisional_copies(ledger.copies_in(self._folder))
             for name in _entries(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.fingerprint(name)
                 if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
@@ -315,7 +315,7 @@ class _CopyUpdater:
         except ParentGoneError:
             return None
         # The name of a copy that was just deleted stays reserved for its version.
-        written = _written(self._context.ledger.copies_in(self._folder))
+        written = _non_provisional_copies(self._context.ledger.copies_in(self._folder))
         return fingerprint | {local.name(path) for path in written}
 
     def _delete_obsolete_copies(self, obsolete: dict[str, ConflictCopy]) -> bool:
@@ -363,7 +363,7 @@ class _CopyUpdater:
         raise StaleError("it was edited")
 
 
-def _written(copies: dict[str, ConflictCopy]) -> dict[str, ConflictCopy]:
+def _non_provisional_copies(copies: dict[str, ConflictCopy]) -> dict[str, ConflictCopy]:
     return {path: copy for path, copy in copies.items() if not copy.is_provisional}
 
 
