@@ -251,7 +251,7 @@ class _CopyUpdater:
                 return path
         with suppress(AeorError), self._context.root.at(self._path) as (folder, original):
             taken = _non_provisional_copies(ledger.copies_in(self._folder))
-            for name in _entries(folder.handle, original):
+            for name in _list_possible_copies(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.fingerprint(name)
                 if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
                     continue
@@ -311,7 +311,7 @@ class _CopyUpdater:
     def _used_names(self) -> set[str] | None:
         try:
             with self._context.root.at(self._path) as (folder, original):
-                fingerprint = set(_entries(folder.handle, original))
+                fingerprint = set(_list_possible_copies(folder.handle, original))
         except ParentGoneError:
             return None
         # The name of a copy that was just deleted stays reserved for its version.
@@ -371,7 +371,7 @@ def _needs_copy(loser: LosingVersion) -> bool:
     return not loser.deleted and loser.kind != Kind.DIRECTORY
 
 
-def _entries(handle: int, original: str) -> list[str]:
+def _list_possible_copies(handle: int, original: str) -> list[str]:
     """Return the names in a folder that may be copies of a file."""
     return sorted(
         entry.name for entry in entries(handle) if looks_like_copy_of(entry.name, original)
