@@ -410,7 +410,7 @@ async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
     if synced is None:
         # No version is visible locally, so delete this one directly. Discarding it would commit
         # the visible version again under a new ID, and that version may be deleted next.
-        await _delete(context, path, edit.copy)
+        await _delete_copy_on_server(context, path, edit.copy)
         context.stats.deleted_remote += 1
     elif synced.version != edit.copy.version:
         # If the IDs are equal, the user chose this version by moving the copy over the file, and
@@ -433,10 +433,10 @@ async def _discard_version(context: PassContext, path: str, edit: EditCopy) -> N
             await bridge.run(setattr, context.ledger.journal, "cursor", None)
     except ConflictError:
         # The previously visible version is gone, so this version is the visible one now.
-        await _delete(context, path, edit.copy)
+        await _delete_copy_on_server(context, path, edit.copy)
 
 
-async def _delete(context: PassContext, path: str, copy: ConflictCopy) -> None:
+async def _delete_copy_on_server(context: PassContext, path: str, copy: ConflictCopy) -> None:
     gone = CommitDelete(path=path, base=copy.etag)
     await context.server.commit(CommitRequest(deletes=[gone]))
 
