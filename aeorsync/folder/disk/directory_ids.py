@@ -31,7 +31,7 @@ _TOP_BITS: Final = 15
 def read_ids(root: SafeRoot, paths: Iterable[str]) -> dict[str, int]:
     """Return the ids of those paths that are directories on the disk, if it can tell them."""
     with root.folder() as top:
-        prefix = _prefix(root, top.handle) << _OWN_BITS
+        prefix = _id_prefix(root, top.handle) << _OWN_BITS
         hashes = ((path, _hash(root, top.handle, path)) for path in paths)
         return {path: prefix | one % (1 << _OWN_BITS) for path, one in hashes if one}
 
@@ -75,7 +75,7 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
     """Store the ids that a released client did not, or that a restore made useless."""
     with root.folder() as top:
-        prefix = _prefix(root, top.handle)
+        prefix = _id_prefix(root, top.handle)
     rows = ledger.select(
         "SELECT path, name FROM entries JOIN folders ON id = folder"
         " WHERE kind = ? AND mtime >> ? != ?",
@@ -85,7 +85,7 @@ def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
         store_ids(ledger, ids)
 
 
-def _prefix(root: SafeRoot, top: int) -> int:
+def _id_prefix(root: SafeRoot, top: int) -> int:
     """Return the upper bits of all ids in a top folder; never 0."""
     return _hash(root, top, ".") % (1 << _TOP_BITS) or 1
 
