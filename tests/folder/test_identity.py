@@ -203,7 +203,7 @@ def test_a_file_of_another_client_under_the_same_name_is_not_served(a: Person, b
 def test_a_refilled_directory_counts_as_new_where_the_disk_cannot_tell(
     a: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(directory_ids, "_hash", lambda *_: 0)
+    monkeypatch.setattr(directory_ids, "_hash_directory_identity", lambda *_: 0)
     a.make("delivery/smith")
     a.sync()
     delivery = link(a, "delivery")

@@ -32,7 +32,7 @@ def read_ids(root: SafeRoot, paths: Iterable[str]) -> dict[str, int]:
     """Return the ids of those paths that are directories on the disk, if it can tell them."""
     with root.folder() as top:
         prefix = _id_prefix(root, top.handle) << _OWN_BITS
-        hashes = ((path, _hash(root, top.handle, path)) for path in paths)
+        hashes = ((path, _hash_directory_identity(root, top.handle, path)) for path in paths)
         return {path: prefix | one % (1 << _OWN_BITS) for path, one in hashes if one}
 
 
@@ -87,10 +87,10 @@ def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
 
 def _id_prefix(root: SafeRoot, top: int) -> int:
     """Return the upper bits of all ids in a top folder; never 0."""
-    return _hash(root, top, ".") % (1 << _TOP_BITS) or 1
+    return _hash_directory_identity(root, top, ".") % (1 << _TOP_BITS) or 1
 
 
-def _hash(root: SafeRoot, top: int, path: str) -> int:
+def _hash_directory_identity(root: SafeRoot, top: int, path: str) -> int:
     """Return a hash of what tells a directory from others; 0 if nothing does, or it is none."""
     try:
         found = os.stat(path, dir_fd=top, follow_symlinks=False)
