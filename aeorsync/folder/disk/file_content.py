@@ -224,7 +224,7 @@ def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
 
 
 @cache
-def _hashers() -> ThreadPoolExecutor:
+def _hash_thread_pool() -> ThreadPoolExecutor:
     return ThreadPoolExecutor(2, thread_name_prefix="aeorsync-hash")
 
 
@@ -293,7 +293,7 @@ class FileChunker:
             self.size += len(piece)
             views = list(chunker.feed(piece))
             named = self._wait()
-            self._ahead = _hashers().submit(self._name, piece, views)
+            self._ahead = _hash_thread_pool().submit(self._name, piece, views)
             yield from named
         yield from self._wait()
         if rest := chunker.finish():
