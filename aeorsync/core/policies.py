@@ -28,7 +28,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import ROOT, TreePath, parent, parse
-from aeorsync.core.protection import to_nfc, store_of
+from aeorsync.core.protection import store_of, to_nfc
 from aeorsync.errors import BadRequestError
 
 Conflicts = Literal["keep", "newest"]

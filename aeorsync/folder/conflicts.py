@@ -213,7 +213,9 @@ class _CopyUpdater:
         self._folder = local.parent(path)
 
     async def run(self) -> None:
-        known = _non_provisional_copies(await bridge.run(self._context.ledger.copies_of, self._path))
+        known = _non_provisional_copies(
+            await bridge.run(self._context.ledger.copies_of, self._path)
+        )
         by_version = {copy.version: path for path, copy in known.items()}
         versions = {loser.version for loser in self._losers}
         obsolete = {path: copy for path, copy in known.items() if copy.version not in versions}
@@ -240,7 +242,9 @@ class _CopyUpdater:
             self._context.ledger.clear_pending([self._path])
         return was_noted
 
-    def _reuse_existing_copy(self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]) -> str | None:
+    def _reuse_existing_copy(
+        self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]
+    ) -> str | None:
         """Return the path of an existing file that contains this version, and record it."""
         ledger = self._context.ledger
         for path, copy in obsolete.items():

@@ -217,7 +217,9 @@ class TombstoneCollector:
                 must_publish = must_publish or not knows_all_versions(ours or {}, entry)
                 if answers and len(unheard) < MAX_POLLED and key not in self._polls.kept:
                     pairs = zip(members, vectors, strict=True)
-                    by = frozenset(node for node, vector in pairs if not knows_all_versions(vector, entry))
+                    by = frozenset(
+                        node for node, vector in pairs if not knows_all_versions(vector, entry)
+                    )
                     if self._node not in by and can_poll(by, everybody, answers):
                         unheard.append(UnacknowledgedTombstone(key, entry, by))
         can_publish = to_vector(known) is not None

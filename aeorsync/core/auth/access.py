@@ -32,11 +32,11 @@ from blake3 import blake3
 from aeorsync.core.globs import Glob, escape, fixed_part, is_literal_path
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.protection import (
-    to_nfc,
     enclosing_stores,
     spellings,
     split_store_path,
     store_of,
+    to_nfc,
 )
 from aeorsync.errors import BadRequestError, NotFoundError
 

@@ -53,7 +53,9 @@ def pair_renames(changes: list[FileChange]) -> list[FileChange]:
     result = [one for one in changes if one.action in {"changed", "renamed"}]
     for of_deletion, of_arrival in _CRITERIA:
         if deletions and arrivals:
-            pairs, deletions, arrivals = _pair_by_criterion(deletions, arrivals, of_deletion, of_arrival)
+            pairs, deletions, arrivals = _pair_by_criterion(
+                deletions, arrivals, of_deletion, of_arrival
+            )
             result += _renames(pairs)
         # A restore deletes damaged files and brings back good ones: that is no rename.
         result += [one for one in arrivals if one.action == "restored"]

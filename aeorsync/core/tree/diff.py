@@ -159,7 +159,9 @@ class Descent:
             return _compare_leaf(node, position, ours)
         return self._visit_positions(children(position, node), ours)
 
-    def _visit_positions(self, positions: list[TreePosition], ours: LocalTree) -> Iterator[Difference]:
+    def _visit_positions(
+        self, positions: list[TreePosition], ours: LocalTree
+    ) -> Iterator[Difference]:
         held = [ours.first_key(position) for position in positions]
         for position, first in zip(positions, held, strict=True):
             if first is None:

@@ -297,11 +297,11 @@ class FileChunker:
             yield from named
         yield from self._wait()
         if rest := chunker.finish():
-            yield _cut(rest, self._chunking)
+            yield _make_chunk(rest, self._chunking)
 
     def _name(self, piece: bytes, views: Iterable[memoryview]) -> list[Cut]:
         self._whole.update(piece)
-        return [_cut(view, self._chunking) for view in views]
+        return [_make_chunk(view, self._chunking) for view in views]
 
     def _wait(self) -> list[Cut]:
         """Return the chunks of the last piece, once it is hashed."""
@@ -318,12 +318,12 @@ def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[Cu
     """Return the content of a file whose bytes are given, and its chunks."""
     size = len(data)
     if 0 < size <= MIN_CHUNK:
-        cut = _cut(data, chunking)
+        cut = _make_chunk(data, chunking)
         return Content(content_hash(data), size, REFERENCE.pack(cut[0], size)), [cut]
     chunker = Chunker(chunking)
-    cuts = [_cut(view, chunking) for view in chunker.feed(data)]
+    cuts = [_make_chunk(view, chunking) for view in chunker.feed(data)]
     if rest := chunker.finish():
-        cuts.append(_cut(rest, chunking))
+        cuts.append(_make_chunk(rest, chunking))
     packed = b"".join([REFERENCE.pack(name, length) for name, length, _ in cuts])
     return Content(content_hash(data), size, packed), cuts
 
@@ -336,13 +336,13 @@ def read_range(
     Raises `StaleError` if the data no longer matches the chunk's ID.
     """
     data = os.pread(handle, chunk_range.size, chunk_range.start)
-    name, _, chunk = _cut(data, chunking)
+    name, _, chunk = _make_chunk(data, chunking)
     if name != chunk_range.id:
         raise StaleError(_CHANGED)
     return data, chunk
 
 
-def _cut(part: bytes | memoryview, chunking: Chunking) -> Cut:
+def _make_chunk(part: bytes | memoryview, chunking: Chunking) -> Cut:
     chunk = chunking.to_chunk(part)
     return chunk_id(chunk), len(part), chunk
 

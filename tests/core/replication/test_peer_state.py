@@ -7,9 +7,9 @@ from aeorsync.core.replication.peer_state import (
     ClockSample,
     LinkEvent,
     LinkState,
-    render_state_diagram,
     estimate_peer_clock,
     next_state,
+    render_state_diagram,
     unsettled_reason,
 )
 
@@ -61,7 +61,10 @@ def test_round_trip_is_never_negative() -> None:
 
 
 def test_nothing_is_known_without_samples() -> None:
-    assert (estimate_peer_clock([]).samples, bool(unsettled_reason(estimate_peer_clock([])))) == (0, True)
+    assert (estimate_peer_clock([]).samples, bool(unsettled_reason(estimate_peer_clock([])))) == (
+        0,
+        True,
+    )
 
 
 def test_slow_exchanges_do_not_spoil_the_estimate() -> None:

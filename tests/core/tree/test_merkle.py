@@ -102,7 +102,9 @@ def test_diff_reports_all_differences_and_range_summaries_detect_them(
             row for row in expected if row[0] > low
         ]
         for stop in (high, None):
-            one, other = (list(merkle.summarize_range(root, shelf.read, low, stop)) for root in (old, new))
+            one, other = (
+                list(merkle.summarize_range(root, shelf.read, low, stop)) for root in (old, new)
+            )
             assert one != other or not any(low <= key < (stop or b"z") for key, *_ in expected)
 
 
