@@ -74,7 +74,7 @@ class Transfer(Protocol):
     def done(self) -> int:
         """Bytes that were transferred or need no transfer."""
 
-    async def piece(self) -> bool:
+    async def transfer_piece(self) -> bool:
         """Transfer the next piece, or return False if none is left. Calls may overlap."""
 
     async def finish(self) -> None:
@@ -228,7 +228,7 @@ class TransferQueue(Generic[T]):
                 await self._clear.wait()
         try:
             try:
-                if not slot.is_exhausted and not await slot.transfer.piece():
+                if not slot.is_exhausted and not await slot.transfer.transfer_piece():
                     slot.is_exhausted = True
             except Exception as error:  # noqa: BLE001  # raised again by `claim`
                 slot.is_exhausted, slot.error = True, slot.error or error

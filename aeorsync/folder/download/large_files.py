@@ -128,7 +128,7 @@ class _Download:
         """Its size in bytes."""
         return self.step.remote.size
 
-    async def piece(self) -> bool:
+    async def transfer_piece(self) -> bool:
         """Fetch and write the next piece; return False when none is left."""
         async with self._lock:
             writing = self._writing
@@ -294,7 +294,7 @@ async def fetch_file(
     # Do not resume: a partial file at this path belongs to a background transfer.
     download = _Download(context, step)
     try:
-        while await download.piece():
+        while await download.transfer_piece():
             pass
         await download.finish()
         return await bridge.run(download.place, placer, step)

@@ -71,7 +71,7 @@ async def send_file(context: PassContext, step: Upload, *, durable: bool = False
     sending = LargeUpload(context, step, durable=durable)
 
     async def send() -> None:
-        while await sending.piece():
+        while await sending.transfer_piece():
             pass
 
     await task_group(*(send() for _ in range(IN_FLIGHT)))
@@ -127,7 +127,7 @@ class LargeUpload:
         """Its size in bytes."""
         return self.step.fingerprint.size
 
-    async def piece(self) -> bool:
+    async def transfer_piece(self) -> bool:
         """Send the next piece of what the server lacks; return False when none is left."""
         async with self._lock:
             if self._missing is None:
@@ -198,7 +198,7 @@ class NewUpload(LargeUpload):
         self._cut: list[bytes] = []
         self._read = 0
 
-    async def piece(self) -> bool:
+    async def transfer_piece(self) -> bool:
         """Read the next piece, and send what the server lacks of it; return False at the end."""
         async with self._lock:
             before = self._read
