@@ -83,7 +83,7 @@ class _Pull:
         touched.update(step.path for step in self._downloads)
         touched.update(self._deletes)
         for some in _split_colliding([step for step in self._downloads if is_folder(step.remote)]):
-            await self._step(self._writer.make_folders, await self._skip_name_collisions(some))
+            await self._apply_in_batches(self._writer.make_folders, await self._skip_name_collisions(some))
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()
@@ -109,15 +109,15 @@ class _Pull:
     async def _place_leaves(self, downloads: list[Download]) -> None:
         downloads = await self._skip_name_collisions(downloads)
         right = [step for step in downloads if step.has_same_content]
-        await self._step(self._writer.touch, right)
+        await self._apply_in_batches(self._writer.touch, right)
         downloads = await self._move(
             [step for step in downloads if not step.has_same_content] if right else downloads
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
-        await self._step(self._writer.make_links, links)
+        await self._apply_in_batches(self._writer.make_links, links)
         await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
-    async def _step(
+    async def _apply_in_batches(
         self, act: Callable[[list[Download]], StateUpdates], downloads: list[Download]
     ) -> None:
         for at in range(0, len(downloads), MAX_FILES):
