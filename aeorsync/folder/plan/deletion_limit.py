@@ -322,9 +322,9 @@ class DeletionGuard:
         self, paths: set[str], deleted: dict[str, bytes], total: int
     ) -> list[Deletion]:
         """Return the records of some planned deletions."""
-        return [self._deletion(path, deleted[path], total) for path in paths]
+        return [self._make_deletion_record(path, deleted[path], total) for path in paths]
 
-    def _deletion(self, path: str, content: bytes, total: int) -> Deletion:
+    def _make_deletion_record(self, path: str, content: bytes, total: int) -> Deletion:
         """Return the record of a planned deletion."""
         born_ms, synced = self._ledger.recent.born_ms(path), self._ledger.synced_state(path)
         modified_ms = 0 if synced is None else synced.mtime_ns // 1_000_000
