@@ -288,7 +288,7 @@ class DeletionGuard:
         decision.births = {new: self._ledger.recent.born_ms(old) for old, new in moves.items()}
         regenerable = set[str]()
         if self._options.max_delete.number:
-            paths, written = deleted.keys() - moves.keys(), self._written(side)
+            paths, written = deleted.keys() - moves.keys(), self._planned_writes(side)
             regenerable = routine_deletions.find_regenerable(self._context, side, paths, written)
         decision.total = self._total() - len(regenerable)
         return moves.keys() | regenerable
@@ -366,7 +366,7 @@ class DeletionGuard:
             for path in paths
         }
 
-    def _written(self, side: Side) -> list[str]:
+    def _planned_writes(self, side: Side) -> list[str]:
         """Return the paths that the plan writes on a side."""
         return [
             step.path
@@ -446,7 +446,7 @@ class DeletionGuard:
         since = hold.before_ms - BURST_MS
         if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
             return True
-        downloads = set(self._written(Side.LOCAL))
+        downloads = set(self._planned_writes(Side.LOCAL))
         deleted = (one.path for one in recent.deletions(Side.REMOTE)) if downloads else ()
         return not (downloads.isdisjoint(held) and downloads.isdisjoint(deleted))
 
