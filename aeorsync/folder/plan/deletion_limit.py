@@ -212,7 +212,7 @@ class DeletionGuard:
         if all(held.values()):
             return
         # The second half of a rename, or the pack of ``git gc``, may come after the deletions.
-        for path in (*self._added(Side.LOCAL), *self._added(Side.REMOTE)):
+        for path in (*self._planned_additions(Side.LOCAL), *self._planned_additions(Side.REMOTE)):
             synced = self._ledger.synced_state(path)
             if synced is not None and synced.fingerprint.size:
                 copies = (
@@ -373,7 +373,7 @@ class DeletionGuard:
             for step in (self._plan.downloads if side is Side.LOCAL else self._plan.uploads)
         ]
 
-    def _added(self, side: Side) -> list[str]:
+    def _planned_additions(self, side: Side) -> list[str]:
         """Return the new files that the plan writes on a side, and the packs that it replaces."""
         if side is Side.LOCAL:
             steps = [
@@ -592,7 +592,7 @@ class DeletionGuard:
             if stops or not self._context.remaining.needs_full_pass:
                 journal.limit = str(self._options.max_delete)
             for decision in () if stops or self._ledger.is_empty() else decisions:
-                added = self._added(decision.side)
+                added = self._planned_additions(decision.side)
                 recent.record_additions(decision.side, added, self._now_ms)
                 recent.record_births(decision.births)
                 recent.forget_deletions(one.path for one in decision.forgotten)
