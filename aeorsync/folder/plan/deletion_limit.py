@@ -284,7 +284,7 @@ class DeletionGuard:
     def _exempt_routine(self, decision: _Decision, deleted: dict[str, bytes]) -> set[str]:
         """Return the moved and regenerable files. Set ``births`` and ``total`` of the decision."""
         side = decision.side
-        moves = self._moves(side, deleted)
+        moves = self._planned_moves(side, deleted)
         decision.births = {new: self._ledger.recent.born_ms(old) for old, new in moves.items()}
         regenerable = set[str]()
         if self._options.max_delete.number:
@@ -391,7 +391,7 @@ class DeletionGuard:
             if kind != Kind.DIRECTORY and (synced is None or routine_deletions.is_pack(path))
         ]
 
-    def _moves(self, side: Side, deleted: dict[str, bytes]) -> dict[str, str]:
+    def _planned_moves(self, side: Side, deleted: dict[str, bytes]) -> dict[str, str]:
         """Return the new path of each deleted file that was only moved."""
         plan = self._plan
         if side is Side.LOCAL:
@@ -484,7 +484,7 @@ class DeletionGuard:
             self._deleted(Side.LOCAL),
             self._held[Side.LOCAL],
         )
-        files = deleted.keys() - self._moves(Side.LOCAL, deleted).keys()
+        files = deleted.keys() - self._planned_moves(Side.LOCAL, deleted).keys()
         if options.max_delete.is_unlimited or all(
             x in options.confirmed_paths or held_flags.get(x) for x in files
         ):
