@@ -290,7 +290,7 @@ class DeletionGuard:
         if self._options.max_delete.number:
             paths, written = deleted.keys() - moves.keys(), self._planned_writes(side)
             regenerable = routine_deletions.find_regenerable(self._context, side, paths, written)
-        decision.total = self._total() - len(regenerable)
+        decision.total = self._count_synced_files() - len(regenerable)
         return moves.keys() | regenerable
 
     def _confirmed_elsewhere(self, side: Side, paths: set[str]) -> set[str]:
@@ -408,7 +408,7 @@ class DeletionGuard:
         lists = plan.downloads, plan.uploads, plan.local_deletes, plan.remote_deletes
         return {step.path for steps in lists for step in steps}
 
-    def _total(self) -> int:
+    def _count_synced_files(self) -> int:
         """Return the number of synced files, including those that this pass first finds equal."""
         settled = self._plan.state_updates.items()
         equal = (path for path, now in settled if now and now.kind is not Kind.DIRECTORY)
