@@ -260,7 +260,7 @@ class DeletionGuard:
     def _decide(self, side: Side) -> _Decision:
         """Apply the table at the top of this module to one side."""
         deleted, held_flags = self._deleted(side), self._held[side]
-        unchecked = self._unchecked(held_flags.keys() - deleted.keys())
+        unchecked = self._unchecked_paths(held_flags.keys() - deleted.keys())
         decision = _Decision(side, held={path for path in unchecked if not held_flags[path]})
         if not deleted:
             return decision
@@ -416,7 +416,7 @@ class DeletionGuard:
             self._ledger.synced_state(path) is None for path in equal
         )
 
-    def _unchecked(self, paths: set[str]) -> set[str]:
+    def _unchecked_paths(self, paths: set[str]) -> set[str]:
         """Return the given paths that this pass has not checked, so they may still be missing."""
         paths = paths - {""} - self._plan.state_updates.keys()
         if (
@@ -611,7 +611,7 @@ class DeletionGuard:
             released = {
                 path for path, is_released in self._held[decision.side].items() if is_released
             }
-            pending = self._unchecked(released & stored.keys()) | (released & decision.confirmed)
+            pending = self._unchecked_paths(released & stored.keys()) | (released & decision.confirmed)
             held_flags |= dict.fromkeys(pending if stops else pending | decision.confirmed, True)
             held_flags |= {path: path in released_since for path in decision.held}
             self._ledger.recent.forget_deletions(released)
