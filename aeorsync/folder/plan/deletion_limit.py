@@ -565,7 +565,7 @@ class DeletionGuard:
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
             # For deletions on the server, use the server's own timestamps.
             asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
-            on_server = await self._context.server.deletions(await self._versions(asked))
+            on_server = await self._context.server.deletions(await self._load_synced_versions(asked))
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
             hold = Hold(
                 side=decision.side,
@@ -578,7 +578,7 @@ class DeletionGuard:
         count = len(decision.held)
         return replace(hold, count=count, total=total, limit=limit, directory=directory)
 
-    async def _versions(self, paths: Iterable[str]) -> dict[str, Held]:
+    async def _load_synced_versions(self, paths: Iterable[str]) -> dict[str, Held]:
         return await bridge.run(holds.synced_versions, self._ledger, self._context.scope, paths)
 
     def _record(self, decisions: list[_Decision], summaries: list[Hold], *, stops: bool) -> None:
@@ -636,7 +636,7 @@ class DeletionGuard:
                 x._replace(is_confirmed=x.path in confirmed) for x in self._plan.remote_deletes
             ]
         elif not self._held[Side.LOCAL].get(""):  # that release was about the server, not files
-            versions = await self._versions(confirmed - self._seen_response.confirmed)
+            versions = await self._load_synced_versions(confirmed - self._seen_response.confirmed)
             try:
                 await self._context.server.deletions(versions, confirm=True)
             except AeorError as error:
