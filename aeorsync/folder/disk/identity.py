@@ -127,9 +127,9 @@ def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
     """
     with suppress(AeorError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
-        if wanted is None or not wanted.mark or _at(now) != wanted:
+        if wanted is None or not wanted.mark or _root_id_at(now) != wanted:
             return False
-        return _at(before) != wanted or before.samefile(now)
+        return _root_id_at(before) != wanted or before.samefile(now)
     return False
 
 
@@ -142,7 +142,7 @@ def is_there(ledger: Path, path: Path) -> bool:
     return False
 
 
-def _at(path: Path) -> RootId | None:
+def _root_id_at(path: Path) -> RootId | None:
     """Return the identity of the folder at a path; None when there is none."""
     with suppress(OSError), Handle(os.open(path, _OPEN)) as handle:
         return RootId.of(handle)
