@@ -104,7 +104,7 @@ def require_utf8() -> None:
         raise StartupError(text, 1)
 
 
-def variants(name: str) -> set[str]:
+def spelling_variants(name: str) -> set[str]:
     """Return other spellings that some disks take for the same name."""
     spellings = {name.swapcase(), name.lower(), name.upper(), name.rstrip(_CUT)}
     spellings |= {unicodedata.normalize(form, name) for form in ("NFC", "NFD")}
@@ -116,7 +116,7 @@ def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
 
     With ``in_any_form`` another Unicode form is the same spelling.
     """
-    if not _is_there(folder, name) or not any(_is_there(folder, one) for one in variants(name)):
+    if not _is_there(folder, name) or not any(_is_there(folder, one) for one in spelling_variants(name)):
         return False
     folded = fold(name)
     listed = {entry.name for entry in entries(folder) if fold(entry.name) == folded}
@@ -127,7 +127,7 @@ def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
 
 def is_respelled(folder: int, name: str) -> bool:
     """Whether an entry that answers to a name is listed under another spelling of it."""
-    if not any(_is_there(folder, one) for one in variants(name)):
+    if not any(_is_there(folder, one) for one in spelling_variants(name)):
         return False
     folded, asked = fold(name), _stat_summary(folder, name)
     listed = [entry.name for entry in entries(folder) if fold(entry.name) == folded]
