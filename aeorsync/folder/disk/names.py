@@ -120,7 +120,7 @@ def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
         return False
     folded = fold(name)
     listed = {entry.name for entry in entries(folder) if fold(entry.name) == folded}
-    if in_any_form and _composed(name) in map(_composed, listed):
+    if in_any_form and _to_nfc(name) in map(_to_nfc, listed):
         return False
     return bool(listed) and name not in listed
 
@@ -148,9 +148,9 @@ def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[s
     ``listed`` are the names as the disk lists them, ``known`` those that were given.
     """
     names, given = set(listed), dict[str, str]()
-    forms = {_composed(name): name for name in known if not name.isascii()}
+    forms = {_to_nfc(name): name for name in known if not name.isascii()}
     for name in names.difference(known):
-        composed = _composed(name)
+        composed = _to_nfc(name)
         for one in (forms.get(composed, name), composed):
             # A name that is there and is not listed stands for the same entry.
             if one != name and one not in names and _is_there(folder, one):
@@ -161,7 +161,7 @@ def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[s
 
 def in_encodings(name: str) -> set[str]:
     """Return a name as other encodings than UTF-8 spell it, the way that Python reads it then."""
-    composed = _composed(name)
+    composed = _to_nfc(name)
     return {os.fsdecode(composed.encode(one, "replace")) for one in _ENCODINGS} - {name}
 
 
@@ -184,10 +184,10 @@ def invalid_name_error(name: str) -> OSError:
 
 def fold(name: str) -> str:
     """Return what all spellings of a name have in common."""
-    return _composed(name).casefold().rstrip(_CUT)
+    return _to_nfc(name).casefold().rstrip(_CUT)
 
 
-def _composed(name: str) -> str:
+def _to_nfc(name: str) -> str:
     return unicodedata.normalize("NFC", name)
 
 
