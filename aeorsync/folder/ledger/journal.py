@@ -120,13 +120,13 @@ class _RecordCache:
                 " UNION ALL SELECT name, value FROM notes WHERE name >= ?",
                 _ALL_GONE,
             ):
-                kind, key = _split(name)
+                kind, key = _split_kind_and_key(name)
                 self._known[kind][key] = text
             self._cache_epoch = self._file.cache_epoch
         return self._known
 
 
-def _split(name: str) -> tuple[str, str]:
+def _split_kind_and_key(name: str) -> tuple[str, str]:
     """Return the kind of a note with its blank, and what follows."""
     kind, blank, key = name.partition(" ")
     return kind + blank, key
@@ -136,7 +136,7 @@ class NamedRecord(Generic[T]):
     """A descriptor for a single named record of the journal."""
 
     def __init__(self, name: str, codec: TextCodec[T]) -> None:
-        self._kind, self._key = _split(name)
+        self._kind, self._key = _split_kind_and_key(name)
         self._form = codec
 
     def __get__(self, journal: "Journal", _: type) -> T | None:
