@@ -444,7 +444,7 @@ def test_a_pause_releases_the_folder_and_ends_with_a_full_pass(
     laptop.start()
     before = await_client(laptop, ClientState.WATCHING).note.started_at
     record = record_of(laptop)
-    with pause.requested(record.folder):
+    with pause.request_pause(record.folder):
         wait_until(lambda: not record.is_running)
         assert "paused" in status_text(laptop, Exit.PROBLEMS)
         assert laptop.once().returncode == 0

@@ -61,7 +61,7 @@ def forget_old_cluster(folder: SyncFolder) -> None:
 
 
 def _forget(record: FolderRecord) -> bool:
-    with suppress(BusyError), pause.requested(record.folder):
+    with suppress(BusyError), pause.request_pause(record.folder):
         for _ in range(_TRIES):
             with suppress(BusyError):
                 record.forget()

@@ -82,7 +82,7 @@ class ServiceCheck:
         is_watched = status.client in {ClientState.WATCHING, ClientState.WAITING}
         is_earlier = is_watched and status.note.started_at < self._since
         if is_earlier and self._clock.monotonic() >= self._may_pause_at:
-            with suppress(BusyError), pause.requested(record_of(self._folder).folder):
+            with suppress(BusyError), pause.request_pause(record_of(self._folder).folder):
                 asyncio.run(asyncio.sleep(_PAUSE_S))
             self._may_pause_at = self._clock.monotonic() + _RESUME_S
 

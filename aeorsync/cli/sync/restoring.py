@@ -216,7 +216,7 @@ class LocalFolder:
         refuse_others(self.folder, self._note, {one.folder.name for one, _ in registry.all()})
         with ExitStack() as held:
             try:
-                held.enter_context(pause.requested(self._record.folder))
+                held.enter_context(pause.request_pause(self._record.folder))
                 run_with_client(self._node, lambda _: self._wait_until_closed())
                 place = f"{self._note.cluster or self._note.url}\0{self._note.path}"
                 held.callback(FolderLock(self.folder.local, place).release)

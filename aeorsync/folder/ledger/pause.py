@@ -18,7 +18,7 @@ _FILE: Final = "pause"
 
 
 @contextmanager
-def requested(record: Path) -> Iterator[None]:
+def request_pause(record: Path) -> Iterator[None]:
     """Request a pause during the block; ``record`` is the directory of the record. Blocking.
 
     Raises:
