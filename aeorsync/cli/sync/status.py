@@ -27,7 +27,7 @@ from aeorsync.folder.ledger.registry import (
     FolderRecord,
     FolderRegistry,
     FolderState,
-    Late,
+    DelayedPath,
     StatusRecord,
 )
 from aeorsync.runtime.redact import redact
@@ -192,7 +192,7 @@ def _duration(since: str) -> str:
     return since.removesuffix(" ago")
 
 
-def _format_transferred(late: Late) -> str:
+def _format_transferred(late: DelayedPath) -> str:
     """Return how much of a large file was transferred."""
     return f": {decimal(late.done)} of {decimal(late.size)}" if late.size else ""
 

@@ -19,7 +19,7 @@ from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
     FolderRecord,
     FolderState,
-    Late,
+    DelayedPath,
     StatusRecord,
     StoredProblem,
 )
@@ -174,7 +174,7 @@ class StatusWriter:
         self._update_status(
             waiting=event.paths + self._pending,
             bytes_left=event.bytes_left,
-            late=[Late(one.path, one.why.value, one.done, one.size) for one in event.late],
+            late=[DelayedPath(one.path, one.why.value, one.done, one.size) for one in event.late],
         )
 
     def set(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`

@@ -67,7 +67,7 @@ class StoredProblem(msgspec.Struct, frozen=True):
     message: str
 
 
-class Late(msgspec.Struct, frozen=True):
+class DelayedPath(msgspec.Struct, frozen=True):
     """A path that is on its way, or that a program is writing to; see `events.Late`."""
 
     path: str
@@ -140,7 +140,7 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
     offline_since: int = 0
     waiting: int = 0
     bytes_left: int = 0
-    late: list[Late] = []
+    late: list[DelayedPath] = []
     conflict_count: int = 0
     conflicts: list[Conflicted] = []
     problem_count: int = 0
