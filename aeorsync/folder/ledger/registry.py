@@ -204,7 +204,7 @@ class FolderRecord:
         with (self.folder / _NOTE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
             listed = MAX_LISTED
-            while len(data := _encoded(note, listed)) > last.st_blocks * _BLOCK:
+            while len(data := _encode_truncated_status(note, listed)) > last.st_blocks * _BLOCK:
                 if not listed:
                     return False
                 listed //= 2
@@ -255,7 +255,7 @@ class FolderRecord:
         return False
 
 
-def _encoded(note: StatusRecord, listed: int) -> bytes:
+def _encode_truncated_status(note: StatusRecord, listed: int) -> bytes:
     """Return a note with at most so many entries in each of its lists."""
     lists = {name: getattr(note, name)[:listed] for name in ("late", "conflicts", "problems")}
     return msgspec.json.encode(msgspec.structs.replace(note, **lists))
