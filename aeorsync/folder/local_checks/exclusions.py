@@ -122,10 +122,10 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
         data = folder.head(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False
-    return not (own_files.classify_file(name, lambda _: data[: own_files.HEAD]) or _key_in(data))
+    return not (own_files.classify_file(name, lambda _: data[: own_files.HEAD]) or _detect_key_kind(data))
 
 
-def _key_in(data: bytes) -> OwnFileKind | None:
+def _detect_key_kind(data: bytes) -> OwnFileKind | None:
     """Return the kind of key that a file with this content holds, whatever its name."""
     if own_files.has_printed_root_key(data):
         return OwnFileKind.IDENTITY
@@ -170,7 +170,7 @@ def keep_parent_directories(
 
 def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:
     """Exclude files about to be uploaded that contain a key, whatever their name. Blocking."""
-    found = {path: _key_in(data) for path, data in read.items()}
+    found = {path: _detect_key_kind(data) for path, data in read.items()}
     excluded = {path: own.value for path, own in found.items() if own is not None}
     record(ledger, excluded)
     return [_own_data_problem(path, kind) for path, kind in excluded.items()]
