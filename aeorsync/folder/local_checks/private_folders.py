@@ -40,7 +40,7 @@ class PrivateFolderError(OtherFolderError):
         )
 
 
-class _Recorded(NamedTuple):
+class _RecordedPrivateFolder(NamedTuple):
     """A private folder in the user's sync records."""
 
     local: Path
@@ -55,9 +55,9 @@ class PrivateFolders:
 
         ``listed`` are configured as private, and count even before their first sync.
         """
-        self._listed = {path: _Recorded(path, "") for path in listed}
+        self._listed = {path: _RecordedPrivateFolder(path, "") for path in listed}
         self._state = state
-        self._recorded: dict[Path, _Recorded] = {}
+        self._recorded: dict[Path, _RecordedPrivateFolder] = {}
         self.refresh()
 
     def refresh(self) -> None:
@@ -104,7 +104,7 @@ class PrivateFolders:
         )
 
 
-def _read(record: FolderRecord) -> _Recorded | None:
+def _read(record: FolderRecord) -> _RecordedPrivateFolder | None:
     note = record.read()
     if note is None:
         return None
@@ -112,7 +112,7 @@ def _read(record: FolderRecord) -> _Recorded | None:
     if record.ledger.exists():
         with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
             folder_id = ledger.journal.folder_id
-    return _Recorded(Path(note.local), folder_id or "")
+    return _RecordedPrivateFolder(Path(note.local), folder_id or "")
 
 
 def _is_at(directory: int, path: Path) -> bool:
