@@ -46,7 +46,7 @@ from aeorsync.folder.model.events import (
     ProblemReason,
     Report,
     Uploaded,
-    silent,
+    discard_event,
 )
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
@@ -152,7 +152,7 @@ class FolderSync:
             await self._pair.traffic.close()
         await bridge.run_shielded(self._close)
 
-    async def run_once(self, report: Report = silent) -> Outcome:
+    async def run_once(self, report: Report = discard_event) -> Outcome:
         """Make both sides equal, once.
 
         Raises:
@@ -165,7 +165,7 @@ class FolderSync:
         async with ProgressMeter(self._opened.traffic, report).running() as metered:
             return await self._run(ScanScope(), metered)
 
-    async def watch(self, report: Report = silent, retry: Retry | None = None) -> None:
+    async def watch(self, report: Report = discard_event, retry: Retry | None = None) -> None:
         """Sync continuously until cancelled, retrying while the server is unreachable.
 
         Deletions beyond `Options.max_delete` are held until the user releases them

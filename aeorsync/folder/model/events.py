@@ -317,5 +317,5 @@ Event: TypeAlias = (
 Report: TypeAlias = Callable[[Event], None]
 
 
-def silent(_event: Event) -> None:
+def discard_event(_event: Event) -> None:
     """Discard an event."""

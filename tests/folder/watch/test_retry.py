@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.errors import DeniedError, RateLimitedError, UnavailableError
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.model.events import Blocked, Event, Offline, Resumed, silent
+from aeorsync.folder.model.events import Blocked, Event, Offline, Resumed, discard_event
 from aeorsync.folder.watch import retry
 from aeorsync.folder.watch.retry import Retry
 
@@ -35,14 +35,14 @@ def test_each_change_of_cause_is_reported_and_no_repetition() -> None:
 def test_the_backoff_grows_to_a_maximum_that_is_short_for_local_causes(
     error: Exception, maximum: float
 ) -> None:
-    policy = Retry(silent)
+    policy = Retry(discard_event)
     pauses = [policy.failed(error) for _ in range(20)]
     assert pauses[0] <= 0.5
     assert maximum / 2 <= pauses[-1] <= maximum
 
 
 def test_the_backoff_starts_again_only_after_a_recovery_that_lasted(clock: list[float]) -> None:
-    policy = Retry(silent)
+    policy = Retry(discard_event)
     for _ in range(10):
         policy.failed(ValueError("bug"))
         policy.succeeded()
@@ -53,7 +53,7 @@ def test_the_backoff_starts_again_only_after_a_recovery_that_lasted(clock: list[
 
 
 def test_a_large_folder_whose_passes_fail_is_not_scanned_all_the_time(clock: list[float]) -> None:
-    policy = Retry(silent)
+    policy = Retry(discard_event)
     policy.failed(DeniedError("no rights"))
     policy.opened()
     clock[0] += 4
