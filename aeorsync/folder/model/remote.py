@@ -257,7 +257,7 @@ def read_page(page: sync.DiffReply, scope: RemoteScope) -> dict[str, RemoteState
         if path == "" and is_marker_type(file.content_type):
             raise BadRequestError(f"{file.path} is a private folder now: sync it with --private")
         if path is not None:
-            found[path] = _file(file)
+            found[path] = _file_to_state(file)
     for link in (*changes.symlinks_added, *changes.symlinks_modified):
         if (path := scope.relative(link.path)) is not None:
             found[path] = _link(link)
@@ -274,10 +274,10 @@ def is_folder(entry: RemoteState | SyncedState | Fingerprint | None) -> bool:
 
 def state_of(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
     """Return what the server shows of a file or a symlink."""
-    return _file(entry) if isinstance(entry, sync.FileAdded) else _link(entry)
+    return _file_to_state(entry) if isinstance(entry, sync.FileAdded) else _link(entry)
 
 
-def _file(file: sync.FileAdded) -> RemoteState:
+def _file_to_state(file: sync.FileAdded) -> RemoteState:
     if file.content_hash is None or file.version is None:
         raise BadRequestError("the server is too old: it lists files without their hashes")
     return RemoteState(
