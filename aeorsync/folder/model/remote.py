@@ -260,7 +260,7 @@ def read_page(page: sync.DiffReply, scope: RemoteScope) -> dict[str, RemoteState
             found[path] = _file_to_state(file)
     for link in (*changes.symlinks_added, *changes.symlinks_modified):
         if (path := scope.relative(link.path)) is not None:
-            found[path] = _link(link)
+            found[path] = _symlink_to_state(link)
     top = found.pop("", None)
     if top is not None and top.kind != Kind.DIRECTORY:
         raise BadRequestError(f"{scope.absolute('')} is not a folder on the server")
@@ -274,7 +274,7 @@ def is_folder(entry: RemoteState | SyncedState | Fingerprint | None) -> bool:
 
 def state_of(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
     """Return what the server shows of a file or a symlink."""
-    return _file_to_state(entry) if isinstance(entry, sync.FileAdded) else _link(entry)
+    return _file_to_state(entry) if isinstance(entry, sync.FileAdded) else _symlink_to_state(entry)
 
 
 def _file_to_state(file: sync.FileAdded) -> RemoteState:
@@ -297,7 +297,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
     )
 
 
-def _link(link: sync.LinkAdded) -> RemoteState:
+def _symlink_to_state(link: sync.LinkAdded) -> RemoteState:
     return RemoteState(
         Kind.SYMLINK,
         link.target.encode(),
