@@ -289,7 +289,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         _mtime(file),
         file.base or file.etag or "",
         file.version,
-        tuple(map(_loser, file.losers)),
+        tuple(map(_to_losing_version, file.losers)),
         # Old nodes do not send modes, but the content type of the version contains them.
         parse_closed(file.mode) | modes.closed(file.content_type or ""),
         (file.etag or "") if file.losers else "",
@@ -304,7 +304,7 @@ def _symlink_to_state(link: sync.LinkAdded) -> RemoteState:
         mtime_ns=_mtime(link),
         base=link.base or link.etag or "",
         version=link.version or "",
-        losers=tuple(map(_loser, link.losers)),
+        losers=tuple(map(_to_losing_version, link.losers)),
         etag=(link.etag or "") if link.losers else "",
     )
 
@@ -321,7 +321,7 @@ def _check_range(number: int, minimum: int = 0) -> int:
     return number
 
 
-def _loser(loser: sync.Loser) -> LosingVersion:
+def _to_losing_version(loser: sync.Loser) -> LosingVersion:
     kind = _KINDS.get(loser.kind)
     if kind is None:
         raise BadRequestError(f"the server reported an unknown kind of entry: {loser.kind}")
