@@ -284,7 +284,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         Kind.FILE,
         _hash(file.content_hash),
         _check_range(file.size),
-        _ids(file),
+        _joined_chunk_ids(file),
         file.executable or False,
         _mtime(file),
         file.base or file.etag or "",
@@ -333,7 +333,7 @@ def _to_losing_version(loser: sync.Loser) -> LosingVersion:
         loser.deleted,
         loser.target.encode() if is_link else _hash(loser.content_hash),
         _check_range(loser.size),
-        _ids(loser),
+        _joined_chunk_ids(loser),
         loser.executable,
         _check_range(loser.mtime_ns, -MAX_SIZE),
         _check_range(loser.node_id),
@@ -342,7 +342,7 @@ def _to_losing_version(loser: sync.Loser) -> LosingVersion:
     )
 
 
-def _ids(entry: sync.FileAdded | sync.Loser) -> bytes:
+def _joined_chunk_ids(entry: sync.FileAdded | sync.Loser) -> bytes:
     """Return the chunk ids of a file, joined."""
     return b"".join(parse_ids(entry.chunk_ids)) or _join(entry.chunk_hashes)
 
