@@ -344,10 +344,10 @@ def _to_losing_version(loser: sync.Loser) -> LosingVersion:
 
 def _joined_chunk_ids(entry: sync.FileAdded | sync.Loser) -> bytes:
     """Return the chunk ids of a file, joined."""
-    return b"".join(parse_ids(entry.chunk_ids)) or _join(entry.chunk_hashes)
+    return b"".join(parse_ids(entry.chunk_ids)) or _join_hex_hashes(entry.chunk_hashes)
 
 
-def _join(hashes: list[str]) -> bytes:
+def _join_hex_hashes(hashes: list[str]) -> bytes:
     try:
         joined = bytes.fromhex("".join(hashes))
     except ValueError as error:
@@ -358,4 +358,4 @@ def _join(hashes: list[str]) -> bytes:
 
 
 def _hash(text: str) -> bytes:
-    return _join([text]) if text else b""
+    return _join_hex_hashes([text]) if text else b""
