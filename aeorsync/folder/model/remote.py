@@ -282,7 +282,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         raise BadRequestError("the server is too old: it lists files without their hashes")
     return RemoteState(
         Kind.FILE,
-        _hash(file.content_hash),
+        _hash_from_hex(file.content_hash),
         _check_range(file.size),
         _joined_chunk_ids(file),
         file.executable or False,
@@ -331,7 +331,7 @@ def _to_losing_version(loser: sync.Loser) -> LosingVersion:
         loser.etag,
         kind,
         loser.deleted,
-        loser.target.encode() if is_link else _hash(loser.content_hash),
+        loser.target.encode() if is_link else _hash_from_hex(loser.content_hash),
         _check_range(loser.size),
         _joined_chunk_ids(loser),
         loser.executable,
@@ -357,5 +357,5 @@ def _join_hex_hashes(hashes: list[str]) -> bytes:
     return joined
 
 
-def _hash(text: str) -> bytes:
+def _hash_from_hex(text: str) -> bytes:
     return _join_hex_hashes([text]) if text else b""
