@@ -24,10 +24,10 @@ from aeorsync.errors import AeorError, StartupError
 from aeorsync.folder.ledger.private_key import read_key, state_code
 from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
+    DelayedPath,
     FolderRecord,
     FolderRegistry,
     FolderState,
-    DelayedPath,
     StatusRecord,
 )
 from aeorsync.runtime.redact import redact

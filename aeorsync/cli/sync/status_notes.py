@@ -17,9 +17,9 @@ import msgspec
 from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
+    DelayedPath,
     FolderRecord,
     FolderState,
-    DelayedPath,
     StatusRecord,
     StoredProblem,
 )

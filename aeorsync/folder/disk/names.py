@@ -116,7 +116,9 @@ def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
 
     With ``in_any_form`` another Unicode form is the same spelling.
     """
-    if not _is_there(folder, name) or not any(_is_there(folder, one) for one in spelling_variants(name)):
+    if not _is_there(folder, name) or not any(
+        _is_there(folder, one) for one in spelling_variants(name)
+    ):
         return False
     folded = fold(name)
     listed = {entry.name for entry in entries(folder) if fold(entry.name) == folded}

@@ -83,7 +83,9 @@ class _Pull:
         touched.update(step.path for step in self._downloads)
         touched.update(self._deletes)
         for some in _split_colliding([step for step in self._downloads if is_folder(step.remote)]):
-            await self._apply_in_batches(self._writer.make_folders, await self._skip_name_collisions(some))
+            await self._apply_in_batches(
+                self._writer.make_folders, await self._skip_name_collisions(some)
+            )
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()

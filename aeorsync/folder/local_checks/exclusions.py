@@ -122,7 +122,9 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
         data = folder.head(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False
-    return not (own_files.classify_file(name, lambda _: data[: own_files.HEAD]) or _detect_key_kind(data))
+    return not (
+        own_files.classify_file(name, lambda _: data[: own_files.HEAD]) or _detect_key_kind(data)
+    )
 
 
 def _detect_key_kind(data: bytes) -> OwnFileKind | None:

@@ -565,7 +565,9 @@ class DeletionGuard:
         if hold is None or decision.held.isdisjoint(self._held[decision.side]):
             # For deletions on the server, use the server's own timestamps.
             asked = paths if decision.side is Side.LOCAL else paths[len(decision.held) :]
-            on_server = await self._context.server.deletions(await self._load_synced_versions(asked))
+            on_server = await self._context.server.deletions(
+                await self._load_synced_versions(asked)
+            )
             times = [self._now_ms, *on_server.values(), *(x.deleted_ms for x in decision.burst)]
             hold = Hold(
                 side=decision.side,
@@ -611,7 +613,9 @@ class DeletionGuard:
             released = {
                 path for path, is_released in self._held[decision.side].items() if is_released
             }
-            pending = self._unchecked_paths(released & stored.keys()) | (released & decision.confirmed)
+            pending = self._unchecked_paths(released & stored.keys()) | (
+                released & decision.confirmed
+            )
             held_flags |= dict.fromkeys(pending if stops else pending | decision.confirmed, True)
             held_flags |= {path: path in released_since for path in decision.held}
             self._ledger.recent.forget_deletions(released)
