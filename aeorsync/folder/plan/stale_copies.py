@@ -112,7 +112,7 @@ class StaleCopyFinder:
             for path, change in self._local_changes.items()
             if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
         ]
-        deleted = await self._look_up([*new, *edited, *(self._differing() if is_fresh else ())])
+        deleted = await self._look_up([*new, *edited, *(self._conflicting_new_files() if is_fresh else ())])
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
             await bridge.run(self._apply, stale)
@@ -151,7 +151,7 @@ class StaleCopyFinder:
             [path for path, one in self._local_changes.items() if is_candidate(path, one)],
         )
 
-    def _differing(self) -> list[str]:
+    def _conflicting_new_files(self) -> list[str]:
         """Return the new files that will be in conflict with a file on the server."""
         return [
             path
