@@ -112,7 +112,7 @@ class StaleCopyFinder:
             for path, change in self._local_changes.items()
             if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
         ]
-        deleted = await self._look_up([*new, *edited, *(self._conflicting_new_files() if is_fresh else ())])
+        deleted = await self._look_up_deleted([*new, *edited, *(self._conflicting_new_files() if is_fresh else ())])
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
             await bridge.run(self._apply, stale)
@@ -175,7 +175,7 @@ class StaleCopyFinder:
 
     # Asking the server
 
-    async def _look_up(self, paths: Collection[str]) -> dict[str, DeletedPath]:
+    async def _look_up_deleted(self, paths: Collection[str]) -> dict[str, DeletedPath]:
         requested = {self._context.scope.absolute(path): path for path in paths}
         reply = (
             await self._context.server.deleted(TrashRequest(list(requested)))
