@@ -227,7 +227,7 @@ class StaleCopyFinder:
         if not lost:
             return
         # A repository stays whole, and a file keeps the directories above it.
-        repositories = await bridge.run(self._repositories, lost)
+        repositories = await bridge.run(self._enclosing_git_dirs, lost)
         lost |= {path for path in earlier if not repositories.isdisjoint(_above(path))}
         lost |= local.folders_above(lost) & earlier.keys()
         for path in lost:
@@ -270,7 +270,7 @@ class StaleCopyFinder:
         for path, content in read_contents(self._context, files).items():
             self._local_changes[path] = replace(files[path], content=content, is_unread=False)
 
-    def _repositories(self, paths: Iterable[str]) -> set[str]:
+    def _enclosing_git_dirs(self, paths: Iterable[str]) -> set[str]:
         """Return the git directories that some paths are in."""
         is_there = self._context.root.exists
         return {
@@ -285,7 +285,7 @@ class StaleCopyFinder:
         A repository is either deleted as a whole, including its bookkeeping files, or keeps its
         objects. Commits that exist only locally may need them.
         """
-        inside: dict[str, list[str]] = {one: [] for one in self._repositories(stale)}
+        inside: dict[str, list[str]] = {one: [] for one in self._enclosing_git_dirs(stale)}
         for path, change in self._local_changes.items() if inside else ():
             for directory in inside.keys() & _above(path) if change.fingerprint else ():
                 inside[directory].append(path)
