@@ -55,12 +55,12 @@ class _StoredRules:
         parent = local.parent(path)
         if parent not in self._rules and parent not in self._ignored:
             for ancestor in sorted(local.path_and_ancestors(parent)):
-                self._enter(ancestor)
+                self._load_folder_rules(ancestor)
         if parent in self._ignored:
             return self._ignored[parent]
         return path if self._rules[parent].ignores(local.name(path), is_folder=is_folder) else None
 
-    def _enter(self, folder: str) -> None:
+    def _load_folder_rules(self, folder: str) -> None:
         if folder in self._rules or folder in self._ignored:
             return
         if ignored := self.outermost_ignored(folder, is_folder=True):
