@@ -91,7 +91,7 @@ def _ignores(folder: SyncFolder, place: FolderRecord, inner: str) -> bool:
             apart = ledger.journal.exclusions.all()
     rules = Ignore.parse(folder.include, folder.exclude).without(apart)
     with SafeRoot(folder.local, "0" * 8) as root:
-        return not Selection(root, rules).enters(inner)
+        return not Selection(root, rules).may_sync_inside(inner)
 
 
 def _excludes(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
@@ -238,7 +238,7 @@ def _includes(top: Path, sign: SyncMarker, inner: str) -> bool:
     """Whether another user's synced folder includes an inner folder."""
     if inner != ".":
         with suppress(AeorError), SafeRoot(top, "0" * 8) as root:
-            return Selection(root, Ignore.parse(sign.include, sign.exclude)).enters(inner)
+            return Selection(root, Ignore.parse(sign.include, sign.exclude)).may_sync_inside(inner)
     return True
 
 

@@ -330,7 +330,7 @@ class Selection:
         rules = self._rules_of(folder)
         return rules is None or rules.ignores(name, is_folder=is_folder)
 
-    def enters(self, folder: str) -> bool:
+    def may_sync_inside(self, folder: str) -> bool:
         """Whether anything in a directory may be synced."""
         return self._rules_of(folder) is not None
 
