@@ -345,13 +345,13 @@ class Selection:
         ]
         for one in reversed(unknown):
             above = self._known[local.parent(one)] if one else None
-            self._known[one] = self._enter(one, above)
+            self._known[one] = self._load_folder_rules(one, above)
         rules = self._known[folder]
         while len(self._known) > _CACHE_SIZE:
             self._known.popitem(last=False)
         return rules
 
-    def _enter(self, folder: str, above: Ignore | None) -> Ignore | None:
+    def _load_folder_rules(self, folder: str, above: Ignore | None) -> Ignore | None:
         if not folder:
             with self._root.folder() as top:
                 return self._rules.with_file(top)
