@@ -56,7 +56,7 @@ class Listing(msgspec.Struct):
     broken: list[str] = []
     stats: list[StatFields] | None = None
 
-    def slices(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
+    def stat_batches(self, handle: int) -> Iterator[tuple[list[str], list[StatFields]]]:
         """Yield the names of ``others`` with their stats, in slices; `GONE` for a missing one."""
         if self.stats is not None:
             yield self.others, self.stats
@@ -109,7 +109,7 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     state = hasher().update(_joined(listing.folders))
     if len(listing.others) <= SLICE:
         listing.stats = stat_entries(handle, listing.others)
-    for some, seen in listing.slices(handle):
+    for some, seen in listing.stat_batches(handle):
         state.update(_joined(some)).update(marshal.dumps(seen, _FORM))
     found = state.digest()[:_SIZE]
     return hasher().update(salt).update(found).digest()[:_SIZE] if salt else found

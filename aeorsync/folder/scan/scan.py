@@ -373,7 +373,7 @@ class DirectoryComparison:
             if not self._rules.ignores(name, is_folder=False):
                 self._skip(name, ProblemReason.NAME, "is left out: the name is not UTF-8")
         start, first, left = 0, "", len(found.others)
-        for some, stats in found.slices(self._folder.handle):
+        for some, stats in found.stat_batches(self._folder.handle):
             left -= len(some)
             last = some[-1] if left else None
             rows = self._ledger.rows(self._folder.path, first, last)
