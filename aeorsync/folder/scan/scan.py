@@ -205,7 +205,7 @@ class Scan:
         for name in path.split("/") if path else ():
             below = None
             if not frame.rules.ignores(name, is_folder=True):
-                below = self._enter(frame, name)
+                below = self._open_subfolder(frame, name)
             frame.close()
             if below is None:
                 return None
@@ -224,14 +224,14 @@ class Scan:
                 name = next(stack[-1].subdirectories, None)
                 if name is None:
                     stack.pop().close()
-                elif (below := self._enter(stack[-1], name)) is not None:
+                elif (below := self._open_subfolder(stack[-1], name)) is not None:
                     stack.append(below)
                     yield from self._visit(below, len(stack))
         finally:
             for frame in stack:
                 frame.close()
 
-    def _enter(self, frame: _Frame, name: str) -> _Frame | None:
+    def _open_subfolder(self, frame: _Frame, name: str) -> _Frame | None:
         """Open a folder in a folder; None, and a report, when that is not possible."""
         path = local.join(frame.folder.path, name)
         try:
