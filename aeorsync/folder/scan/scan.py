@@ -413,13 +413,13 @@ class DirectoryComparison:
             if path not in self._copies and self._rules.ignores(name, is_folder=False):
                 self._forget(name, row)
             else:
-                yield from self._other(path, name, fields, row)
+                yield from self._compare_non_directory(path, name, fields, row)
         if ignored and not self._rules.is_closed:
             with self._ledger.transaction():
                 for name, row in ignored:
                     self._forget(name, row)
 
-    def _other(
+    def _compare_non_directory(
         self, path: str, name: str, fields: StatFields, row: Row | None
     ) -> Iterator[LocalChange]:
         """Yield the change for a non-directory entry that has no row or differs from it."""
