@@ -381,7 +381,7 @@ class DirectoryComparison:
             yield from self._others(some, stats, known)
             stop = bisect_left(found.folders, last) if last else len(found.folders)
             yield from self._folders(found.folders[start:stop], known)
-            yield from self._gone(known)
+            yield from self._scan_removed_entries(known)
             # A very recent entry may change again without getting a new fingerprint.
             if self.is_clean and any(
                 local.is_recent_timestamp(fields[3], self._since) for fields in stats
@@ -395,7 +395,7 @@ class DirectoryComparison:
         known = {row[0]: row[1:] for row in self._ledger.rows_of(self._folder.path, names)}
         yield from self._others(found.others, found.stats or [], known)
         yield from self._folders(found.folders, known)
-        yield from self._gone(known)
+        yield from self._scan_removed_entries(known)
         yield from self._copies_gone(found, names)
 
     def _others(
@@ -534,7 +534,7 @@ class DirectoryComparison:
             return
         yield self._note_change(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
 
-    def _gone(self, known: Known) -> Iterator[LocalChange]:
+    def _scan_removed_entries(self, known: Known) -> Iterator[LocalChange]:
         for name, row in known.items():
             is_folder = row[0] == Kind.DIRECTORY
             if self._rules.ignores(name, is_folder=is_folder):
