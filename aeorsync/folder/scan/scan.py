@@ -546,7 +546,7 @@ class DirectoryComparison:
             if is_folder and self._rules.is_traversed_only(name):
                 self._forget(name, row, below=False)
             else:
-                yield self._missing(path, self._ledger.synced_state(path))
+                yield self._record_missing_path(path, self._ledger.synced_state(path))
             if is_folder:
                 yield from self._gone_below(path)
 
@@ -571,7 +571,7 @@ class DirectoryComparison:
             includes = self._inclusion_test(folder)
             for below, synced in entries:
                 if includes(local.name(below), synced.kind is Kind.DIRECTORY):
-                    yield self._missing(below, synced)
+                    yield self._record_missing_path(below, synced)
                 else:
                     ignored.append(below)
         if ignored and not self._rules.is_closed:
@@ -625,7 +625,7 @@ class DirectoryComparison:
         else:
             self._ledger.forget([path])
 
-    def _missing(self, path: str, synced: SyncedState | None) -> LocalChange:
+    def _record_missing_path(self, path: str, synced: SyncedState | None) -> LocalChange:
         return self._note_change(LocalChange(path, None, synced, was_looked_up=True))
 
     def _note_change(self, found: LocalChange) -> LocalChange:
