@@ -387,7 +387,7 @@ class FolderSync:
         ]
         if run.paths is not None:
             # Keep the earlier problems of paths that were not scanned.
-            was_rechecked = run.rechecked()
+            was_rechecked = run.make_recheck_test()
             listed = {path for path, _, _ in problems}
             before = journal.problems or []
             problems += [one for one in before if not (one[0] in listed or was_rechecked(one[0]))]
@@ -482,7 +482,7 @@ class _Run(msgspec.Struct):
     paths: frozenset[str] | None = frozenset()
     stats: PassStats = msgspec.field(default_factory=PassStats)
 
-    def rechecked(self) -> Callable[[str], bool]:
+    def make_recheck_test(self) -> Callable[[str], bool]:
         """Return a test of whether the run would have reported the problem at a path again."""
         if self.paths is None:
             return lambda _: True
@@ -500,7 +500,7 @@ class _Run(msgspec.Struct):
     def fixed_paths(self, problem_paths: set[str]) -> list[str]:
         """Return the paths whose problems are gone, and update the set of problem paths."""
         absent = sorted(problem_paths - self.stats.problems.keys())
-        mended = list(filter(self.rechecked(), absent)) if absent else []
+        mended = list(filter(self.make_recheck_test(), absent)) if absent else []
         problem_paths.difference_update(mended)
         problem_paths.update(self.stats.problems)
         return mended
