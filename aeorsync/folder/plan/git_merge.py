@@ -243,7 +243,7 @@ class _RepositoryMerge:
                     self._context.root.at(path) as (at, own),
                     os.fdopen(at.open(own), "rb") as file,
                 ):
-                    texts[name] = _text(file.read(_MAX_READ_BYTES))
+                    texts[name] = _bytes_to_text(file.read(_MAX_READ_BYTES))
         return texts
 
     async def _read_remote(self, names: Iterable[str]) -> dict[str, str]:
@@ -258,7 +258,7 @@ class _RepositoryMerge:
             raise DamagedError("the server does not have all of it yet")
         return await bridge.run(
             lambda: {
-                name: _text(
+                name: _bytes_to_text(
                     b"".join(unpack(chunks[one], self._context.root.chunking) for one in ids)
                 )
                 for name, ids in lists.items()
@@ -294,7 +294,7 @@ class _RepositoryMerge:
             root.sync()
 
 
-def _text(data: bytes) -> str:
+def _bytes_to_text(data: bytes) -> str:
     return data.decode("utf-8", "surrogateescape")
 
 
