@@ -159,7 +159,7 @@ class _RepositoryMerge:
         ours = await bridge.run(self._local_branches)
         files = await self._read_remote([_PACKED, *ours])
         hidden = await bridge.run(self._unchanged_remotely, ours)
-        theirs = {name: tip for name, tip in _branches(files).items() if name not in hidden}
+        theirs = {name: tip for name, tip in _read_ref_tips(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
         remote_logs, local_logs = (
@@ -226,7 +226,7 @@ class _RepositoryMerge:
         names = [name for name in self._new if name == _PACKED or name.startswith("refs/")]
         return {
             name: tip
-            for name, tip in _branches(self._read_local(names)).items()
+            for name, tip in _read_ref_tips(self._read_local(names)).items()
             if name in self._new or not self._context.root.exists(self._prefix + name)
         }
 
@@ -298,7 +298,7 @@ def _bytes_to_text(data: bytes) -> str:
     return data.decode("utf-8", "surrogateescape")
 
 
-def _branches(files: Mapping[str, str]) -> dict[str, str]:
+def _read_ref_tips(files: Mapping[str, str]) -> dict[str, str]:
     """Return the commit of each branch or tag, as git reads it from these files."""
     packed = {name: tip for tip, name in _LINE.findall(files.get(_PACKED, ""))}
     return packed | {name: at[1] for name, text in files.items() if (at := _TIP.fullmatch(text))}
