@@ -36,7 +36,7 @@ def forget_missing(
         return False
     gone = [one for one in local_changes if one.fingerprint is None]
     paths = [one.path for one in gone if one.synced is not None and _needs(restore, one.path)]
-    copies = [one.path for one in gone if one.copy and _covers(restore, one.copy.path)]
+    copies = [one.path for one in gone if one.copy and _is_restored_path(restore, one.copy.path)]
     if not (paths or copies):
         return False
     with ledger.transaction():
@@ -108,7 +108,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
         if not files.isdisjoint(local.path_and_ancestors(step.path))
     ]
     plan.copy_edits = [
-        one for one in plan.copy_edits if one.change.fingerprint and _covers(restore, one.path)
+        one for one in plan.copy_edits if one.change.fingerprint and _is_restored_path(restore, one.path)
     ]
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
@@ -130,28 +130,28 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.local_deletes = [
         step
         for step in plan.local_deletes
-        if _covers(restore, step.path) and step.path not in above_spared
+        if _is_restored_path(restore, step.path) and step.path not in above_spared
     ]
 
 
 def _updates_copies(restore: RestorePass, path: str) -> bool:
     """Whether this restore step updates the conflict copies of a path."""
-    return (_is_relevant_ignore_file if restore.step is RestoreStep.SAVE else _covers)(
+    return (_is_relevant_ignore_file if restore.step is RestoreStep.SAVE else _is_restored_path)(
         restore, path
     )
 
 
-def _covers(restore: RestorePass, path: str) -> bool:
+def _is_restored_path(restore: RestorePass, path: str) -> bool:
     return local.is_inside(path, restore.path) and path not in restore.spared
 
 
 def _needs(restore: RestorePass, path: str) -> bool:
     """Whether a path is restored, or is a directory above what is."""
-    return _covers(restore, path) or restore.path.startswith(f"{path}/")
+    return _is_restored_path(restore, path) or restore.path.startswith(f"{path}/")
 
 
 def _is_relevant_ignore_file(restore: RestorePass, path: str) -> bool:
     """Whether a path is an ignore file that applies to something that is restored."""
     if local.name(path) != FILE_NAME or path in restore.spared:
         return False
-    return _covers(restore, path) or local.is_inside(restore.path, local.parent(path))
+    return _is_restored_path(restore, path) or local.is_inside(restore.path, local.parent(path))
