@@ -35,7 +35,7 @@ def forget_missing(
     if restore is None or restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
         return False
     gone = [one for one in local_changes if one.fingerprint is None]
-    paths = [one.path for one in gone if one.synced is not None and _needs(restore, one.path)]
+    paths = [one.path for one in gone if one.synced is not None and _is_restored_or_ancestor(restore, one.path)]
     copies = [one.path for one in gone if one.copy and _is_restored_path(restore, one.copy.path)]
     if not (paths or copies):
         return False
@@ -100,7 +100,7 @@ def keep_unseen(context: PassContext, plan: Plan, unseen: Container[str]) -> Non
 
 
 def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
-    plan.uploads = [step for step in plan.uploads if _needs(restore, step.path)]
+    plan.uploads = [step for step in plan.uploads if _is_restored_or_ancestor(restore, step.path)]
     files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
     plan.remote_deletes = [
         step
@@ -120,7 +120,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads, plan.remote_deletes, plan.copy_edits = [], [], []
-    plan.downloads = [step for step in plan.downloads if _needs(restore, step.path)]
+    plan.downloads = [step for step in plan.downloads if _is_restored_or_ancestor(restore, step.path)]
     if restore.step is RestoreStep.REFILL:
         plan.downloads, plan.local_deletes = (
             [step for step in plan.downloads if step.fingerprint is None],
@@ -145,7 +145,7 @@ def _is_restored_path(restore: RestorePass, path: str) -> bool:
     return local.is_inside(path, restore.path) and path not in restore.spared
 
 
-def _needs(restore: RestorePass, path: str) -> bool:
+def _is_restored_or_ancestor(restore: RestorePass, path: str) -> bool:
     """Whether a path is restored, or is a directory above what is."""
     return _is_restored_path(restore, path) or restore.path.startswith(f"{path}/")
 
