@@ -63,7 +63,7 @@ class GrowingDirectories:
             )
 
         directories = _by_new_directory(context.ledger, local_changes)
-        moves = _Moves(context.root, local_changes if directories else {})
+        moves = _MoveDetector(context.root, local_changes if directories else {})
         postponed, now = set[str](), clock.monotonic()
         for top, entries in directories.items():
             wait = 0.0
@@ -82,7 +82,7 @@ class GrowingDirectories:
         return postponed
 
 
-class _Moves:
+class _MoveDetector:
     """Recognizes synced files and directories under new paths."""
 
     def __init__(self, root: SafeRoot, local_changes: Mapping[str, LocalChange]) -> None:
