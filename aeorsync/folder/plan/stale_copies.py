@@ -379,7 +379,7 @@ class StaleCopyFinder:
         ):
             if some:
                 command = "aeorsync", "purge", self._context.scope.absolute(some[0]), *flags
-                self._context.report(_notice(text, some, command))
+                self._context.report(_make_notice(text, some, command))
 
 
 def report_removed(context: PassContext) -> None:
@@ -396,11 +396,11 @@ def report_removed(context: PassContext) -> None:
     if removed:
         at, version = ended[removed[0]]
         context.report(
-            _notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version))
+            _make_notice(_REMOVED, removed, ("aeorsync", "restore", at, "--version", version))
         )
 
 
-def _notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
+def _make_notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
     """Return one notice about several files, with a command for the first."""
     more = len(paths) - 1
     what = f"this and {more} more file{'s' * (more > 1)} were" if more else "it was"
