@@ -228,7 +228,7 @@ class StaleCopyFinder:
             return
         # A repository stays whole, and a file keeps the directories above it.
         repositories = await bridge.run(self._enclosing_git_dirs, lost)
-        lost |= {path for path in earlier if not repositories.isdisjoint(_above(path))}
+        lost |= {path for path in earlier if not repositories.isdisjoint(_ancestor_paths(path))}
         lost |= local.folders_above(lost) & earlier.keys()
         for path in lost:
             self._rows.pop(path, None)
@@ -287,7 +287,7 @@ class StaleCopyFinder:
         """
         inside: dict[str, list[str]] = {one: [] for one in self._enclosing_git_dirs(stale)}
         for path, change in self._local_changes.items() if inside else ():
-            for directory in inside.keys() & _above(path) if change.fingerprint else ():
+            for directory in inside.keys() & _ancestor_paths(path) if change.fingerprint else ():
                 inside[directory].append(path)
         spared: set[str] = set()
         for directory, paths in inside.items():
@@ -369,7 +369,7 @@ class StaleCopyFinder:
     def _outside_private_folders(self, paths: list[str]) -> list[str]:
         """Return the paths whose upload no private folder on the server blocks."""
         private = remote_private_folders(self._context.ledger, local.folders_above(paths))
-        return [path for path in paths if private.isdisjoint(_above(path))]
+        return [path for path in paths if private.isdisjoint(_ancestor_paths(path))]
 
     def _report_purged(self, paths: list[str]) -> None:
         files = [path for path in paths if _is_leaf(self._local_changes.get(path))]
@@ -408,7 +408,7 @@ def _make_notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
     return Noted(paths[0], text.format_map(words))
 
 
-def _above(path: str) -> tuple[str, ...]:
+def _ancestor_paths(path: str) -> tuple[str, ...]:
     return *local.path_and_ancestors(local.parent(path)), ""
 
 
