@@ -84,7 +84,7 @@ class ExclusionTree(msgspec.Struct, frozen=True):
 _NOTHING: Final = ExclusionTree()
 
 
-class _Level(NamedTuple):
+class _PatternLevel(NamedTuple):
     """Patterns that hold in a folder and below.
 
     Attributes:
@@ -99,9 +99,9 @@ class _Level(NamedTuple):
         """Return True if an entry is ignored, False if re-included, None if nothing matches."""
         return self.patterns.verdict(self.inner, name, is_folder=is_folder)
 
-    def enter(self, name: str) -> "_Level":
+    def enter(self, name: str) -> "_PatternLevel":
         """Return the same patterns for a folder in this one."""
-        return _Level(self.patterns, f"{self.inner}{name}/")
+        return _PatternLevel(self.patterns, f"{self.inner}{name}/")
 
 
 class _UnreadableRulesError(Exception):
@@ -138,9 +138,9 @@ class Ignore(msgspec.Struct, frozen=True):
 
     salt: bytes
     is_in_git: bool
-    excluded: tuple[_Level, ...]
-    included: _Level | None
-    levels: tuple[_Level, ...]
+    excluded: tuple[_PatternLevel, ...]
+    included: _PatternLevel | None
+    levels: tuple[_PatternLevel, ...]
     is_included: bool
     only: str | None
     on_problem: Callable[[Problem], None]
@@ -257,12 +257,12 @@ class Ignore(msgspec.Struct, frozen=True):
             data = _read(folder, FILE_NAME)
             if data is None:
                 return self
-            levels = (_Level(self._patterns(folder.path, data)), *self.levels)
+            levels = (_PatternLevel(self._patterns(folder.path, data)), *self.levels)
             digest, texts = content_hash(_RULES_VERSION + data), [decode_text(data)]
             for path in self.copies:
                 other = local.parent(path) == folder.path and _read(folder, local.name(path))
                 if other:
-                    excluded = (_Level(self._patterns(folder.path, other)), *excluded)
+                    excluded = (_PatternLevel(self._patterns(folder.path, other)), *excluded)
                     digest = content_hash(digest + other)
                     texts.append(decode_text(other))
         except _UnreadableRulesError as error:
@@ -283,7 +283,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules with those of an ignore file that was read earlier; see `texts`."""
         if not texts:
             return self
-        own, *copies = (_Level(patterns.parse(_lines(text), lambda *_: None)) for text in texts)
+        own, *copies = (_PatternLevel(patterns.parse(_lines(text), lambda *_: None)) for text in texts)
         return msgspec.structs.replace(
             self,
             salt=content_hash(self.salt + repr(texts).encode()),
@@ -370,14 +370,14 @@ class Selection:
             return None
 
 
-def _level(texts: Sequence[str]) -> _Level | None:
+def _level(texts: Sequence[str]) -> _PatternLevel | None:
     if not texts:
         return None
 
     def refuse(_: int, pattern: str) -> None:
         raise BadRequestError(f"{pattern!r:.80} is not a valid pattern in gitignore syntax")
 
-    return _Level(patterns.parse(texts, refuse))
+    return _PatternLevel(patterns.parse(texts, refuse))
 
 
 def _lines(body: str) -> list[str]:
