@@ -162,8 +162,8 @@ class Ignore(msgspec.Struct, frozen=True):
         return cls(
             salt=salt if include or exclude else b"",
             is_in_git=False,
-            excluded=() if (excluded := _level(exclude)) is None else (excluded,),
-            included=_level(include),
+            excluded=() if (excluded := _make_pattern_level(exclude)) is None else (excluded,),
+            included=_make_pattern_level(include),
             levels=(),
             is_included=not include,
             only=None,
@@ -370,7 +370,7 @@ class Selection:
             return None
 
 
-def _level(texts: Sequence[str]) -> _PatternLevel | None:
+def _make_pattern_level(texts: Sequence[str]) -> _PatternLevel | None:
     if not texts:
         return None
 
