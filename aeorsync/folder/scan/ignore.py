@@ -283,7 +283,7 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules with those of an ignore file that was read earlier; see `texts`."""
         if not texts:
             return self
-        own, *copies = (_PatternLevel(patterns.parse(_lines(text), lambda *_: None)) for text in texts)
+        own, *copies = (_PatternLevel(patterns.parse(_ignore_file_lines(text), lambda *_: None)) for text in texts)
         return msgspec.structs.replace(
             self,
             salt=content_hash(self.salt + repr(texts).encode()),
@@ -302,7 +302,7 @@ class Ignore(msgspec.Struct, frozen=True):
             self._report(folder, ProblemReason.UNREADABLE, what)
 
         try:
-            return patterns.parse(_lines(decode_text(data)), pass_over)
+            return patterns.parse(_ignore_file_lines(decode_text(data)), pass_over)
         except BadRequestError as error:
             raise _UnreadableRulesError(ProblemReason.UNREADABLE, error.message) from error
 
@@ -380,7 +380,7 @@ def _make_pattern_level(texts: Sequence[str]) -> _PatternLevel | None:
     return _PatternLevel(patterns.parse(texts, refuse))
 
 
-def _lines(body: str) -> list[str]:
+def _ignore_file_lines(body: str) -> list[str]:
     """Return the lines of an ignore file, empty ones in place of comments.
 
     Raises `BadRequestError` for a carriage return inside a line, as in files of old Macs.

@@ -521,7 +521,7 @@ def words(data: bytes) -> list[str]:
 
 def ignored(data: bytes) -> object:
     """A file of patterns, and names asked about; no pattern is an error of the program."""
-    found = patterns.parse(ignore._lines(decode_text(data)), print)
+    found = patterns.parse(ignore._ignore_file_lines(decode_text(data)), print)
     for name in ("a", "build", "\u00e9", "x" * 255, "-rf"):
         found.verdict("d/", name, is_folder=name == "build")
     return None
