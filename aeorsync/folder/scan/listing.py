@@ -106,11 +106,11 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
 
     ``salt`` is more that has to be the same for equal digests.
     """
-    state = hasher().update(_joined(listing.folders))
+    state = hasher().update(_join_names(listing.folders))
     if len(listing.others) <= SLICE:
         listing.stats = stat_entries(handle, listing.others)
     for some, seen in listing.stat_batches(handle):
-        state.update(_joined(some)).update(marshal.dumps(seen, _FORM))
+        state.update(_join_names(some)).update(marshal.dumps(seen, _FORM))
     found = state.digest()[:_SIZE]
     return hasher().update(salt).update(found).digest()[:_SIZE] if salt else found
 
@@ -145,6 +145,6 @@ def _separate_broken(found: Listing, some: list[str]) -> None:
         some[:] = [name for name in some if is_text(name)]
 
 
-def _joined(some: list[str]) -> bytes:
+def _join_names(some: list[str]) -> bytes:
     # No name contains a slash; two of them keep lists apart.
     return "/".join((*some, "/")).encode()
