@@ -23,7 +23,7 @@ import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
-import re2  # type: ignore[import-untyped]  # ships no types; `_Set` is what we use
+import re2  # type: ignore[import-untyped]  # ships no types; `_RegexSet` is what we use
 
 from aeorsync.core.paths import MAX_PATH
 from aeorsync.errors import BadRequestError
@@ -47,7 +47,7 @@ _OPTIONS.log_errors = False
 _OPTIONS.max_mem = 32 << 20
 
 
-class _Set(Protocol):
+class _RegexSet(Protocol):
     def Match(self, text: bytes) -> list[int] | None: ...  # noqa: N802  # the library's name
 
 
@@ -102,7 +102,7 @@ def parse(lines: Iterable[str], on_invalid: Callable[[int, str], None]) -> Patte
     return Patterns(found)
 
 
-def _compile(expressions: Iterable[str]) -> _Set:
+def _compile(expressions: Iterable[str]) -> _RegexSet:
     compiled = re2.Set.FullMatchSet(_OPTIONS)
     try:
         for expression in expressions:
@@ -114,7 +114,7 @@ def _compile(expressions: Iterable[str]) -> _Set:
         ) from error
     if not compiled.Match(b"\0"):
         raise BadRequestError("the patterns are too long; make them shorter")
-    found: _Set = compiled
+    found: _RegexSet = compiled
     return found
 
 
