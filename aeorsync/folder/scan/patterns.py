@@ -94,7 +94,7 @@ def parse(lines: Iterable[str], on_invalid: Callable[[int, str], None]) -> Patte
                 f"line {number} is too much: a list has at most {MAX_PATTERNS} patterns, with"
                 f" {MAX_STARS} stars and {MAX_PATH} characters a line; make it shorter"
             )
-        pattern = _pattern(text)
+        pattern = _pattern_to_rule(text)
         if pattern is None:
             on_invalid(number, text)
         else:
@@ -125,7 +125,7 @@ def _trimmed(line: str) -> str:
     return line[: len(text) + 1] if slashes % 2 else text
 
 
-def _pattern(text: str) -> tuple[bool, str] | None:
+def _pattern_to_rule(text: str) -> tuple[bool, str] | None:
     """Return whether a pattern ignores, and its regex. None if it can match nothing."""
     glob = text.removeprefix("!").removesuffix("/")
     is_path = "/" in glob
