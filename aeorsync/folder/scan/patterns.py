@@ -129,17 +129,17 @@ def _pattern_to_rule(text: str) -> tuple[bool, str] | None:
     """Return whether a pattern ignores, and its regex. None if it can match nothing."""
     glob = text.removeprefix("!").removesuffix("/")
     is_path = "/" in glob
-    expression = _translate(glob.removeprefix("/"), is_path=is_path)
+    expression = _glob_to_regex(glob.removeprefix("/"), is_path=is_path)
     if expression is None:
         return None
     if (composed := unicodedata.normalize("NFC", glob)) != glob:
-        other = _translate(composed.removeprefix("/"), is_path=is_path)
+        other = _glob_to_regex(composed.removeprefix("/"), is_path=is_path)
         expression = f"(?:{expression}|{other or expression})"
     start, end = "" if is_path else "(?:.*/)?", "" if text.endswith("/") else "?"
     return not text.startswith("!"), f"{start}{expression}{_FOLDER}{end}"
 
 
-def _translate(glob: str, *, is_path: bool) -> str | None:
+def _glob_to_regex(glob: str, *, is_path: bool) -> str | None:
     """Return the expression of a glob; None for one that can match nothing."""
     found: list[str] = []
     at = 0
