@@ -146,7 +146,7 @@ def _glob_to_regex(glob: str, *, is_path: bool) -> str | None:
     while at < len(glob):
         char = glob[at]
         if char == "*":
-            piece, at = _stars(glob, at, is_path=is_path)
+            piece, at = _translate_stars(glob, at, is_path=is_path)
         elif char == "?":
             piece, at = _ONE, at + 1
         elif char == "[":
@@ -161,7 +161,7 @@ def _glob_to_regex(glob: str, *, is_path: bool) -> str | None:
     return "".join(found) or None
 
 
-def _stars(glob: str, at: int, *, is_path: bool) -> tuple[str, int]:
+def _translate_stars(glob: str, at: int, *, is_path: bool) -> tuple[str, int]:
     end = at + len(glob[at:]) - len(glob[at:].lstrip("*"))
     is_first = at == 0 or glob[at - 1] == "/"
     if is_path and end - at > 1:
