@@ -150,7 +150,7 @@ def _glob_to_regex(glob: str, *, is_path: bool) -> str | None:
         elif char == "?":
             piece, at = _ONE, at + 1
         elif char == "[":
-            piece, at = _bracket(glob, at + 1)
+            piece, at = _translate_bracket(glob, at + 1)
         elif char == "\\":
             piece, at = re.escape(glob[at + 1 : at + 2]), at + 2
         else:
@@ -173,7 +173,7 @@ def _translate_stars(glob: str, at: int, *, is_path: bool) -> tuple[str, int]:
     return f"{_ONE}*", end
 
 
-def _bracket(glob: str, at: int) -> tuple[str, int]:
+def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
     """Return the expression of a bracket, and where it ends; none for one that is no bracket."""
     start = at = at + (is_negated := glob[at : at + 1] in {"!", "^"})
     found: list[str] = []
