@@ -184,10 +184,10 @@ def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
             found.append(named[0])
             at = named.end()
             continue
-        first, at = _member(glob, at)
+        first, at = _read_bracket_char(glob, at)
         last = first
         if glob[at : at + 1] == "-" and glob[at + 1 : at + 2] not in {"", "]"}:
-            last, at = _member(glob, at + 1)
+            last, at = _read_bracket_char(glob, at + 1)
         if not (first and last):
             return "", at
         found += _range(ord(first), ord(last))
@@ -196,7 +196,7 @@ def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
     return f"[{''.join(found)}]" if found else "", at + 1
 
 
-def _member(glob: str, at: int) -> tuple[str, int]:
+def _read_bracket_char(glob: str, at: int) -> tuple[str, int]:
     """Return one character of a bracket, and where the next one is."""
     at += glob[at : at + 1] == "\\"
     return glob[at : at + 1], at + 1
