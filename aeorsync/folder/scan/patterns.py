@@ -190,7 +190,7 @@ def _translate_bracket(glob: str, at: int) -> tuple[str, int]:
             last, at = _read_bracket_char(glob, at + 1)
         if not (first and last):
             return "", at
-        found += _range(ord(first), ord(last))
+        found += _char_range_regexes(ord(first), ord(last))
     if is_negated:
         return f"[^/\\x00{''.join(found)}]", at + 1
     return f"[{''.join(found)}]" if found else "", at + 1
@@ -202,7 +202,7 @@ def _read_bracket_char(glob: str, at: int) -> tuple[str, int]:
     return glob[at : at + 1], at + 1
 
 
-def _range(first: int, last: int) -> Iterator[str]:
+def _char_range_regexes(first: int, last: int) -> Iterator[str]:
     """Yield the range of characters from ``first`` to ``last``, without the slash."""
     last = max(first, last)
     for low, high in ((first, min(last, ord("/") - 1)), (max(first, ord("/") + 1), last)):
