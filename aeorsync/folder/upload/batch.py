@@ -98,14 +98,14 @@ def build_request(
                 )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
-                links.append(_link(path, upload.target, upload.base, fingerprint.mtime_ns))
+                links.append(_make_commit_link(path, upload.target, upload.base, fingerprint.mtime_ns))
             case Kind.FILE:
                 files.append(commit_file(path, upload, bits.get(upload.path)))
         # Written last, so that it stays the visible version.
         if visible is not None and visible.kind == Kind.FILE:
             files.append(_resubmit_file(path, visible))
         elif visible is not None:
-            links.append(_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
+            links.append(_make_commit_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
     deletes = [_delete(absolute(delete.path), delete) for delete in batch.deletes]
     return CommitRequest(
         deletes=deletes,
@@ -140,7 +140,7 @@ def commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
     )
 
 
-def _link(path: str, target: str, base: str | None, mtime_ns: int) -> CommitLink:
+def _make_commit_link(path: str, target: str, base: str | None, mtime_ns: int) -> CommitLink:
     return CommitLink(path=path, target=target, base=base, mtime_ns=mtime_ns)
 
 
