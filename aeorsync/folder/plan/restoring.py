@@ -35,7 +35,11 @@ def forget_missing(
     if restore is None or restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
         return False
     gone = [one for one in local_changes if one.fingerprint is None]
-    paths = [one.path for one in gone if one.synced is not None and _is_restored_or_ancestor(restore, one.path)]
+    paths = [
+        one.path
+        for one in gone
+        if one.synced is not None and _is_restored_or_ancestor(restore, one.path)
+    ]
     copies = [one.path for one in gone if one.copy and _is_restored_path(restore, one.copy.path)]
     if not (paths or copies):
         return False
@@ -108,7 +112,9 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
         if not files.isdisjoint(local.path_and_ancestors(step.path))
     ]
     plan.copy_edits = [
-        one for one in plan.copy_edits if one.change.fingerprint and _is_restored_path(restore, one.path)
+        one
+        for one in plan.copy_edits
+        if one.change.fingerprint and _is_restored_path(restore, one.path)
     ]
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
@@ -120,7 +126,9 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
 
 def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
     plan.uploads, plan.remote_deletes, plan.copy_edits = [], [], []
-    plan.downloads = [step for step in plan.downloads if _is_restored_or_ancestor(restore, step.path)]
+    plan.downloads = [
+        step for step in plan.downloads if _is_restored_or_ancestor(restore, step.path)
+    ]
     if restore.step is RestoreStep.REFILL:
         plan.downloads, plan.local_deletes = (
             [step for step in plan.downloads if step.fingerprint is None],

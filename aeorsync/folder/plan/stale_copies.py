@@ -112,7 +112,9 @@ class StaleCopyFinder:
             for path, change in self._local_changes.items()
             if self._rows.get(path) == b"" and change.synced and _is_leaf(change)
         ]
-        deleted = await self._look_up_deleted([*new, *edited, *(self._conflicting_new_files() if is_fresh else ())])
+        deleted = await self._look_up_deleted(
+            [*new, *edited, *(self._conflicting_new_files() if is_fresh else ())]
+        )
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
             await bridge.run(self._apply, stale)

@@ -283,7 +283,10 @@ class Ignore(msgspec.Struct, frozen=True):
         """Return the rules with those of an ignore file that was read earlier; see `texts`."""
         if not texts:
             return self
-        own, *copies = (_PatternLevel(patterns.parse(_ignore_file_lines(text), lambda *_: None)) for text in texts)
+        own, *copies = (
+            _PatternLevel(patterns.parse(_ignore_file_lines(text), lambda *_: None))
+            for text in texts
+        )
         return msgspec.structs.replace(
             self,
             salt=content_hash(self.salt + repr(texts).encode()),

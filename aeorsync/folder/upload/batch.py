@@ -98,15 +98,19 @@ def build_request(
                 )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
-                links.append(_make_commit_link(path, upload.target, upload.base, fingerprint.mtime_ns))
+                links.append(
+                    _make_commit_link(path, upload.target, upload.base, fingerprint.mtime_ns)
+                )
             case Kind.FILE:
                 files.append(commit_file(path, upload, bits.get(upload.path)))
         # Written last, so that it stays the visible version.
         if visible is not None and visible.kind == Kind.FILE:
             files.append(_resubmit_file(path, visible))
         elif visible is not None:
-            links.append(_make_commit_link(path, visible.content.decode(), visible.base, visible.mtime_ns))
-    deletes = [_delete(absolute(delete.path), delete) for delete in batch.deletes]
+            links.append(
+                _make_commit_link(path, visible.content.decode(), visible.base, visible.mtime_ns)
+            )
+    deletes = [_make_commit_delete(absolute(delete.path), delete) for delete in batch.deletes]
     return CommitRequest(
         deletes=deletes,
         folders=folders,
@@ -192,7 +196,7 @@ def _uploaded_content(upload: Upload) -> tuple[bytes, bytes]:
     return b"", b""
 
 
-def _delete(path: str, delete: DeleteRemote) -> CommitDelete:
+def _make_commit_delete(path: str, delete: DeleteRemote) -> CommitDelete:
     if delete.kind is Kind.DIRECTORY:
         # Folders have no version to name: the server deletes one if it is still an empty folder.
         return CommitDelete(path=path, folder=True)
