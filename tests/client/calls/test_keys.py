@@ -33,7 +33,7 @@ def test_a_rule_that_matches_only_a_folder_gets_a_warning_with_a_suggestion(
 ) -> None:
     alone, inside = {"/docs": "-r--l---"}, {"/docs/**": "-r--l---"}
     [warning] = client.make_key(rules=[alone]).warnings
-    assert warning.endswith("needs /docs/**")
+    assert warning.endswith("add /docs/**")
     assert client.make_key(rules=[alone, inside]).warnings == []
     assert client.make_key(rules=[{"/": "-------y"}]).warnings == []
 
