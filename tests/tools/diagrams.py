@@ -12,7 +12,8 @@ BLOCK = re.compile(r"(<!-- drawn by scripts/fix: links -->\n).*?(<!-- end -->\n)
 
 def drawn(text: str) -> str:
     """Return a page with its diagrams as the tables have them now."""
-    made = f"```mermaid\n{peer_state.render_state_diagram()}\n```\n\n{peer_state.render_event_legend()}\n"
+    diagram, legend = peer_state.render_state_diagram(), peer_state.render_event_legend()
+    made = f"```mermaid\n{diagram}\n```\n\n{legend}\n"
     page, count = BLOCK.subn(lambda found: found[1] + made + found[2], text)
     if count != 1:
         sys.exit(f"{PAGE.name} has no place for the diagram of links")
