@@ -12,7 +12,7 @@ def test_only_a_damaged_file_is_said_to_be_removable(tmp_path: Path) -> None:
     file = tmp_path / "book"
     AeordbPeerBook(file).close()
     (tmp_path / "book-wal").mkdir()  # it cannot be written, as on a full disk
-    with pytest.raises(UnavailableError, match="keep it"):
+    with pytest.raises(UnavailableError, match="keep the file"):
         AeordbPeerBook(file)
     (tmp_path / "other").write_bytes(b"damaged" * 1000)
     with pytest.raises(CorruptError, match="may be removed"):
