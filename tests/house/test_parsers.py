@@ -65,6 +65,8 @@ OWN = {
     "folder.ledger.lock:FolderLock._other_holder": "data from the kernel",
     "storage.content.files:Upload.feed": "bytes of a file, which nobody reads",
     "storage.store.compression:unpack": "hands zstd to `expand`, and compares the hash",
+    "storage.store.compression:unpack_unverified": "hands zstd to `decompress`",
+    "search.words:_expand_letter_pairs": "replaces letters, and parses nothing",
     "runtime.sockets:flow": "what the system says of a socket",
     "wire.compression:Compressor.feed": "makes, reads nothing",
 }

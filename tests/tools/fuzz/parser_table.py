@@ -1657,7 +1657,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         [saved("report.doc")],
         tuple(
             f"search.office:{name}"
-            for name in ("_Compound.__init__", "_numbers", "_pieces", "_slides")
+            for name in ("_CompoundFile.__init__", "_numbers", "_pieces", "_slides")
         ),
         errors=(ValueError, IndexError, StructError),
     ),
