@@ -205,8 +205,9 @@ def examples(epilog: str | None, title: str) -> Iterator[str]:
 
 def wrapped(text: str) -> list[str]:
     """Return a paragraph as short lines, none of which is taken for a request."""
-    lines = textwrap.wrap(joined(text), WIDTH, break_long_words=False, break_on_hyphens=False)
-    return [re.sub(r"^(?=\.)", r"\\&", plain(line)) for line in lines]
+    escaped = plain(joined(text))
+    lines = textwrap.wrap(escaped, WIDTH, break_long_words=False, break_on_hyphens=False)
+    return [re.sub(r"^(?=\.)", r"\\&", line) for line in lines]
 
 
 def joined(text: str) -> str:
