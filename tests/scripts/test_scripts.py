@@ -70,7 +70,8 @@ def test_install_rejects_an_unknown_option(tmp_path: Path) -> None:
 
 def copy_of_install(folder: Path) -> Path:
     generated = [f"tests/generated/{name}" for name in ("requirements.txt", "package-lock.json")]
-    for name in ("scripts/install", "pyproject.toml", "requirements.lock", *generated):
+    sources = ("scripts/install", "aeorsync/__init__.py", "pyproject.toml", "requirements.lock")
+    for name in (*sources, *generated):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, folder / name)
     return folder / "scripts/install"
