@@ -41,7 +41,7 @@ def test_a_dry_run_leaves_no_trace_and_refuses_what_would_be_refused(node: Repos
         node.dry_run(putting("/a/b"))
     with pytest.raises(ReadOnlyError, match="leaving"):
         node.dry_run(putting("/b"), Intent(refusal=lambda _: "this node is leaving"))
-    with pytest.raises(BadRequestError, match="the past"):
+    with pytest.raises(BadRequestError, match="a past state"):
         PastRevision(node, (node.head.root, node.head.graves)).dry_run(putting("/b"))
 
 
