@@ -130,7 +130,7 @@ def test_expired_rows_are_deleted_in_batches(path: Path) -> None:
         assert len(second.rows()) == 5
 
 
-@patch.multiple(ledger_module, MAX_ROWS=20, _EVERY=10)
+@patch.multiple(ledger_module, MAX_ROWS=20, _PRUNE_EVERY_ROWS=10)
 def test_number_of_rows_is_bounded() -> None:
     with opened(None) as ledger:
         made, rows = [note(ledger) for _ in range(101)], numbers(ledger)
