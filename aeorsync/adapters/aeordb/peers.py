@@ -87,7 +87,7 @@ class AeordbSession:
     """A connection to an AeorDB node. Belongs to one event loop."""
 
     def __init__(self, link: Link, peer: AeordbPeer, book: AeordbPeerBook) -> None:
-        """Start a session with a peer identified by `identify_peer`. ``book`` holds its stored states."""
+        """Start a session with a peer from `identify_peer`. ``book`` holds its states."""
         self._link = link
         self._peer = peer
         self._book = book

@@ -1,7 +1,7 @@
 """Sends large responses in bounded memory, fetching missing chunks from peers.
 
     `FileResponse`     a file, a byte range, or another body of known length
-    `stream_in_threads`         the output of a blocking generator that reads files with `GeneratedBody`
+    `stream_in_threads`         a blocking generator that reads files with `GeneratedBody`
     `with_recovery`    any other code that reads chunks
 
 Threads read and verify the chunks. If the server supports it (`runtime.socket_writer`), the same

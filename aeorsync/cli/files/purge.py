@@ -265,7 +265,8 @@ def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Ite
         return
     if found["copies"]:
         yield Text(
-            f"The same content is kept at these other paths: {_format_first_names(found['copies'])}",
+            "The same content is kept at these other paths: "
+            f"{_format_first_names(found['copies'])}",
             "yellow",
         )
     if _was_root(where):

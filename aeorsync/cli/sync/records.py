@@ -48,7 +48,8 @@ def forget(text: str | None, *, as_json: bool) -> int:
         print(json.dumps({"forgotten": facts}))  # noqa: T201 - this line is the product
         return Exit.OK
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_format_sync_pair(note)}\nAll local and remote files are unchanged. If the two are "
+        f"forgot {_format_sync_pair(note)}\nAll local and remote files are "
+        "unchanged. If the two are "
         "synced again, they are\ncompared from scratch. A file that differs becomes a "
         "conflict, unless the server\nkeeps it as an older version. An unchanged file that "
         "was deleted on the server\nis deleted here too, if the server can restore it."

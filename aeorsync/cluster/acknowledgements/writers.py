@@ -142,7 +142,8 @@ class Writers:
                 others = len(present & asked - {voters.own})
                 there = f"only {_format_other_nodes(others)}" if others else "no other node"
                 raise QuorumError(
-                    f"{_format_needed_nodes(level, len(asked))} must hold this write, but {there} can be "
+                    f"{_format_needed_nodes(level, len(asked))} must hold this "
+                    f"write, but {there} can be "
                     "reached; nothing was changed: try again when more nodes are online, or "
                     "request a lower consistency level"
                 )
