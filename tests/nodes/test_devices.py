@@ -203,7 +203,7 @@ def test_running_service_restarts_with_the_new_address(machine: Make, nas: NodeP
     (place / "by the service").write_text("x")
     wait_until(lambda: nas.read("/notes/by%20the%20service") == b"x")
     laptop.ask("accept", nas.url.replace("127.0.0.1", "localhost"), invited(nas), str(place))
-    assert (laptop.home / "asked").read_text().count("restart") == 2
+    assert (laptop.home / "asked").read_text().count("--user restart") == 2
 
 
 def test_inviter_cannot_choose_which_local_folder_is_synced(

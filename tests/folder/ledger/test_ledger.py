@@ -118,7 +118,7 @@ def test_a_ledger_that_cannot_be_opened_is_not_reported_as_corrupt(tmp_path: Pat
         Ledger(tmp_path / "missing/ledger.sqlite3")
 
 
-def test_a_ledger_of_a_newer_version_is_refused(ledger: Ledger) -> None:
+def test_a_ledger_of_a_later_version_is_refused(ledger: Ledger) -> None:
     ledger.close()
     with sqlite3.connect(ledger.path) as db:
         db.execute("PRAGMA user_version=99")

@@ -151,7 +151,7 @@ def mount(folder: Path) -> None:
     (folder / "disk").rename(folder / "packs")
 
 
-def test_temporarily_unmounted_disk_loses_no_chunks(tmp_path: Path) -> None:
+def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
     fill(tmp_path, A)
     with opened(tmp_path) as store:
         unmount(tmp_path)
