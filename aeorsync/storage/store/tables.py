@@ -18,8 +18,8 @@ detect damage from a failing disk:
                              the node may be removed too early
 
 CRC-32 detects disk damage but does not protect against tampering. A chunk's touch time has no
-checksum, because it only determines when garbage is removed. Rows written by older versions of
-aeorsync have no checksum.
+checksum, because it only determines when garbage is removed. Rows written by older versions
+have no checksum.
 """
 
 import sqlite3
