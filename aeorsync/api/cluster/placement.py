@@ -177,10 +177,11 @@ def _placement(node: Node, present: frozenset[int], path: TreePath | None) -> Pl
         rule, partition = (here.copies, here.zones), partition_of(path)
         folders, partitions = {rule: folders[rule]}, range(partition, partition + 1)
     complete = (present | {node.member.node_id}) - placement.nodes
+    failed = sorted(placement.failed)  # read before the moves, which must not be older
     return PlacementReply(
         [_folder(placement, rule, some, names, partitions) for rule, some in folders.items()],
         node.member.keeper.moves,
-        failed=sorted(placement.failed),
+        failed=failed,
         leaving=sorted(placement.leaving),
         complete=sorted(complete),
         is_here=None if path is None else _is_here(node, path),

@@ -101,6 +101,7 @@ class Rebalancer:
         self._replace_after_s = replace_after_s
         self._past = HistoryFetcher(holdings.repository, source)
         self._reported_digest: str | None = None
+        self._has_failed_set_changed = False
         self._last: tuple[int, list[Content]] = (0, [])
         self.moves = NO_MOVES
         # Called when the placement changes, and when all assigned content has arrived.
@@ -121,6 +122,9 @@ class Rebalancer:
             return False  # another comparison would have the same result
         (digest, before), owes = await bridge.run(self._read_placement_state)
         is_whole = digest == before
+        if self._has_failed_set_changed:
+            self._has_failed_set_changed = False
+            self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole and not owes)
         if self._reported_digest not in {None, digest}:
             self.moves = msgspec.structs.replace(self.moves, is_complete=is_whole)
             self.on_change(digest, self.moves)
@@ -158,6 +162,9 @@ class Rebalancer:
         if failed == self._placement.failed:
             return False
         _log.info("others take over the copies of nodes that are away", nodes=sorted(failed))
+        # More content may belong here now. Until that is checked, the node is not complete.
+        self._has_failed_set_changed = True
+        self.moves = msgspec.structs.replace(self.moves, is_complete=False)
         self._placement.failed = failed
         return True
 

@@ -281,3 +281,15 @@ async def test_evicted_old_versions_are_not_fetched_again(it: Story) -> None:
     await it.run.quiet()
     assert not node.holds(between)
     assert it.keepers[1].holds(between)
+
+
+async def test_node_is_not_complete_until_it_has_checked_a_change_of_failed_nodes(
+    it: Story,
+) -> None:
+    keeper = it.writer.keeper
+    assert await keeper.rebalance()
+    it.writer.placement.failed = frozenset({12345})  # no peer has failed, so this is a change
+    assert keeper._note_failed()
+    assert not keeper.moves.is_complete
+    assert await keeper.rebalance()
+    assert keeper.moves.is_complete
