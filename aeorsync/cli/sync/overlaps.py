@@ -158,7 +158,7 @@ def refuse_others(folder: SyncFolder, note: StatusRecord, own: Collection[str]) 
     """
     ours, here = _make_sync_marker(folder, note), Path(os.path.realpath(folder.local))
     for top in _folder_and_ancestors(here):
-        for sign in _read_foreign_markers(top, own):
+        for sign in _read_other_markers(top, own):
             inner = str(here.relative_to(top))
             is_same = inner == "." and sign.places == ours.places
             is_skipped = inner != "." and note.is_private
@@ -204,7 +204,7 @@ def _folder_and_ancestors(folder: Path) -> Iterator[Path]:
         yield top
 
 
-def _read_foreign_markers(top: Path, own: Collection[str]) -> Iterator[SyncMarker]:
+def _read_other_markers(top: Path, own: Collection[str]) -> Iterator[SyncMarker]:
     """Yield the readable markers that other users have set on a folder."""
     names: list[str] = []
     with suppress(OSError, AttributeError):
