@@ -141,7 +141,8 @@ def open_search(
 def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
     """Return the URL at which other processes of the same node reach this process.
 
-    ``seen_at`` is the address from which it connects to the database; None for a local database.
+    ``client_address`` is the address from which this process connects to the database, or None for
+    a local database.
     """
     place, host = settings.shared, settings.host
     if place is not None and place.own_url is not None:

@@ -39,10 +39,10 @@ class OwnCertificate:
         wall: WallClock,
         show: Callable[[int], None],
     ) -> None:
-        """Initialize the manager. `renew` issues the first certificate.
+        """Initialize the state. `renew` issues the first certificate.
 
         ``names`` is a blocking function that returns the names and addresses of this node.
-        ``show`` is called with the serial of each new certificate after the file is written.
+        ``install`` is called with the serial of each new certificate after the file is written.
         """
         self._file = file
         self._authority = authority

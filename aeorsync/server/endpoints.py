@@ -15,7 +15,7 @@ _COMPATIBILITY_ROUTES: Final = (
     *(*active_debian_sync.routes, *dashboard.routes, *operations.routes),
     *(*my_events.routes, *share_links.routes),
 )
-"""For programs that were written for other servers."""
+"""Routes for programs that were written for other servers."""
 
 
 def endpoints(*, has_console: bool = True) -> tuple[Endpoint, ...]:

@@ -26,7 +26,7 @@ class UnknownAuthorityError(StartupError):
 async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
     """Return a `Dial` that connects to the node to join and trusts only its CA.
 
-    ``given`` is the CA fingerprint, if the user supplied one. ``dial`` connects to nodes whose
+    ``expected`` is the CA fingerprint, if the user supplied one. ``dial`` connects to nodes whose
     certificates are already trusted.
 
     Raises:

@@ -121,8 +121,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._is_leaving = False
         # The fields up to `_pending` describe the request that is arriving.
         self._unread = b""
-        """The header field with the length of the body, if the client offered an upgrade: the
-        parser then takes the body for another protocol."""
+        """The body-length header of an upgrade request, whose body the parser would skip."""
         self._in_head = False
         self._in_body = False
         self._size = 0
@@ -191,7 +190,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._long_body = None  # breaks a reference cycle
         running, self._running = self._running, None
         if running is not None and not running.response_complete:
-            running.disconnected = True  # uvicorn tells only the last request
+            running.disconnected = True  # uvicorn notifies only the last request
             running.message_event.set()
         super().connection_lost(exc)
 
@@ -352,7 +351,7 @@ class BoundedProtocol(HttpToolsProtocol):
                 await app(scope, receive, sender)
             except BaseException as error:
                 if cycle.disconnected and isinstance(error, asyncio.CancelledError):
-                    return  # the node stops; uvicorn would log it as a fault
+                    return  # the node is stopping; uvicorn would log an error
                 sender.break_off()
                 self.loop.call_soon(self._watch_sending)  # uvicorn closes
                 raise
@@ -452,10 +451,9 @@ class BoundedProtocol(HttpToolsProtocol):
             self._close()
 
     def _linger(self, seconds: float) -> None:
-        """Close the connection after a delay.
+        """Close after a delay, because a client that is still sending would get a reset.
 
-        Closing immediately would reset a client that is still sending, and that client would never
-        read the response.
+        The reset would keep that client from reading the response.
         """
         if self.transport.can_write_eof():
             self.transport.write_eof()
@@ -587,7 +585,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._lender: BodyMemoryBudget | None = None
         self._owes = False
         self._timer: asyncio.TimerHandle | None = None
-        # When the last byte came, by the clock of the event loop.
+        # The event loop's time when the last byte arrived.
         self.last_read_at = connection.loop.time()
         self._read_with(self)
 
@@ -610,7 +608,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
 
     def borrow(self, lender: BodyMemoryBudget | None) -> None:
-        """Charge large buffers to ``lender`` from now on. None disables large buffers."""
+        """Charge large buffers to ``budget`` from now on. None disables large buffers."""
         self._save()
         self._lender = lender
 

@@ -73,7 +73,7 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Ready:
-    """A node that has just become ready."""
+    """The details that a node announces when it becomes ready."""
 
     version: str
     url: str

@@ -33,7 +33,7 @@ class Reloader:
     """Compares the running settings with those in the configuration files."""
 
     def __init__(self, settings: Settings, reread: Reread, shown: ssl.SSLContext | None) -> None:
-        """Record the current settings. ``shown`` is the TLS context, or None without TLS."""
+        """Record the current settings. ``tls_context`` is None without TLS."""
         self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)
         self._reread = reread

@@ -82,7 +82,7 @@ def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
 class Sender:
     """Sends the messages of the application for one request.
 
-    ``leave`` closes the connection as soon as the whole body has arrived.
+    ``close_after_request`` closes the connection as soon as the whole body has arrived.
     """
 
     _is_lent: ClassVar = False

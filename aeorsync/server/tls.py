@@ -28,9 +28,9 @@ class NodeTls:
     """The TLS state of one running node. Belongs to its event loop."""
 
     def __init__(self, settings: Settings, key: SigningKey, shown: ssl.SSLContext | None) -> None:
-        """Initialize the state. ``shown`` is the web server's TLS context.
+        """Initialize the state. ``context`` is the web server's TLS context.
 
-        `begin` issues the certificate.
+        `start` issues the certificate.
         """
         self._settings = settings
         self._key = key
