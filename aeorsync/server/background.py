@@ -289,7 +289,12 @@ async def _submit_task(node: Node, task_type: str, args: dict[str, object], cron
     try:
         await node.tasks.submit(task_type, args, cron)
     except AeorError as error:
-        log.warning("task not begun", task=task_type, cron=cron, reason=error.message)
+        log.warning(
+            "scheduled task could not be submitted",
+            task=task_type,
+            cron=cron,
+            reason=error.message,
+        )
 
 
 def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
@@ -306,7 +311,7 @@ def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
                     began = node.wall.monotonic()
                 paths = {one.path for one in node.files.exposed.found if one.is_valid}
                 for path in sorted(paths - logged):
-                    log.error("a key of this cluster lies among its files", path=path)
+                    log.error("a key of this cluster is exposed in a stored file", path=path)
                 logged = paths
                 await asyncio.sleep(_KEYS_PAUSE_S)
                 async for _ in commit_events:

@@ -73,7 +73,7 @@ class OwnCertificate:
             try:
                 await self.renew()
             except StartupError as error:
-                log.warning("certificate not renewed; tries again", reason=error.message)
+                log.warning("certificate could not be renewed; will retry", reason=error.message)
 
     def _usable_certificate(self, revoked_until: int) -> NodeCertificate:
         """Return the current certificate if it is usable, or else a newly issued one."""
@@ -91,7 +91,7 @@ class OwnCertificate:
         except OSError as error:
             text = f"the certificate cannot be written to {self._file}: {error.strerror}"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
-        log.info("certificate made", valid_until=f"{fresh.valid_until:%Y-%m-%d}")
+        log.info("certificate issued", valid_until=f"{fresh.valid_until:%Y-%m-%d}")
         return fresh
 
     def _load_certificate(self) -> NodeCertificate | None:

@@ -13,9 +13,9 @@ class UnknownAuthorityError(StartupError):
 
     def __init__(self, address: str, fingerprint: str) -> None:
         text = (
-            f"cannot join: {address} shows a certificate of an authority that this machine does"
-            " not know. If this is the fingerprint that the cluster shows (aeorsync certificates"
-            f" list), give it: --fingerprint {fingerprint}"
+            f"cannot join: {address} presents a certificate from an unknown certificate "
+            "authority. If this fingerprint matches the cluster's (aeorsync certificates "
+            f"list), pass it: --fingerprint {fingerprint}"
         )
         super().__init__(text, Exit.TLS)
         self.fingerprint = fingerprint
@@ -49,8 +49,9 @@ async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
         raise UnknownAuthorityError(address, found)
     if found != given:
         raise StartupError(
-            f"cannot join: the authority of {address} has the fingerprint {found}, not {given};"
-            " nothing was sent. It is another cluster, or somebody poses as it",
+            f"cannot join: the certificate authority of {address} has the fingerprint "
+            f"{found}, not {given}; nothing was sent. The node belongs to another cluster, or "
+            "someone is impersonating it",
             Exit.TLS,
         )
     return dialer(lambda: trust_cluster(authority))

@@ -84,14 +84,14 @@ class Refusal:
     text: str
 
 
-_MALFORMED = Refusal(400, BadRequestError.code, "this is no HTTP request we understand")
+_MALFORMED = Refusal(400, BadRequestError.code, "the request is not valid HTTP")
 _TOO_LARGE = Refusal(
     431,
     "HEAD_TOO_LARGE",
-    f"the header is over {limits.MAX_HEAD} bytes or {limits.MAX_FIELDS} fields",
+    f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_FIELDS} fields",
 )
 _FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
-_TOO_MANY = Refusal(429, "RATE_LIMITED", "too many requests wait on this connection")
+_TOO_MANY = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
 _SLOW = Refusal(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
@@ -529,8 +529,8 @@ def _bad_request(text: str) -> Refusal:
 
 _NO_HOST: Final = _bad_request("the request has no Host field")
 _HOSTS: Final = _bad_request("the request has several Host fields")
-_BAD_HOST: Final = _bad_request("the Host field is no host with or without a port")
-_CODED: Final = _bad_request("no transfer coding is understood but chunked")
+_BAD_HOST: Final = _bad_request("the Host field is not a valid host or host:port")
+_CODED: Final = _bad_request("only the chunked transfer coding is supported")
 _OLD_CODED: Final = _bad_request(
     "HTTP/1.0 has no transfer codings; send Content-Length, or use HTTP/1.1"
 )

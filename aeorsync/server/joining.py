@@ -111,7 +111,7 @@ class Joiner:
             WouldMergeError: A user must agree first.
         """
         if self._lock.locked() or self._has_joined:
-            raise BusyError("this node is joining a cluster already")
+            raise BusyError("this node is already joining a cluster")
         changes = parse_peer_settings(request, SystemClock().now_ms())
         msgspec.structs.replace(LinkRecord(id=0, address=""), **changes).check()
         async with self._lock:
@@ -150,7 +150,7 @@ class Joiner:
                     return await self._invite(remote, request, is_host=is_host)
                 except NotFoundError as error:  # the first release cannot join at run time
                     if not is_alone:
-                        text = f"{address} cannot join while it runs; start it with --join"
+                        text = f"{address} cannot join while it is running; start it with --join"
                         raise BadRequestError(f"{text}; nothing was changed") from error
             merge = request.merge or (is_host and is_alone)
             join_settings = msgspec.structs.replace(
@@ -166,9 +166,9 @@ class Joiner:
         """Join the cluster of the other node."""
         if join_settings.identity_file is not None:
             raise ConflictError(
-                f"this node has its keys from {join_settings.identity_file}: put the signing "
-                "key of the other cluster there, and start it with --join; nothing was "
-                "changed"
+                f"this node loads its keys from {join_settings.identity_file}: put the "
+                "signing key of the other cluster there, and start the node with --join; "
+                "nothing was changed"
             )
         address, terms, key = remote.connection.address, _terms(request), self.data.key
         ask = partial(ask_to_join, join_settings, self.gate, self.member.node_id, self.port, dial)
@@ -182,7 +182,9 @@ class Joiner:
             peer = await self.member.admit(address, terms, known)
             return JoiningReply(address, peer.node_id, key.fingerprint, is_restarting=False)
         if granted.is_foreign and terms.start_time:
-            raise BadRequestError("an AeorDB node takes no start_time; nothing was changed here")
+            raise BadRequestError(
+                "an AeorDB node does not support start_time; nothing was changed on this node"
+            )
         granted = msgspec.structs.replace(granted, settled=self.settings.join, terms=terms)
         await bridge.run(folder.grant, granted)
         self._has_joined = True

@@ -54,15 +54,15 @@ class LeaderElection:
                     self._news = await bridge.run(self._store.news)
                 address = await bridge.run(self._store.beat, self._url)
             except AeorError as error:
-                log.warning("the store does not answer", reason=error.message)
+                log.warning("the shared store does not respond", reason=error.message)
                 return
             self._node.caretaker.address = address
             if self._store.has_lost:
-                log.warning("the database lost its last commits; this process begins anew")
+                log.warning("the database lost its last commits; this process is restarting")
                 self._restart()
             elif address is None and not self._is_working:
                 self._is_working = True
-                log.info("this process looks after the node")
+                log.info("this process is the leader")
                 lease_renewal = asyncio.create_task(self._keep_lease())
                 try:
                     await self._work()
@@ -73,7 +73,7 @@ class LeaderElection:
                     lease_renewal.cancel()
                     await asyncio.wait([lease_renewal])
             elif address is not None and self._is_working:
-                log.warning("another process looks after the node now", url=address)
+                log.warning("another process has become the leader", url=address)
                 self._restart()
 
     async def _keep_lease(self) -> None:

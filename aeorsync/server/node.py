@@ -150,7 +150,8 @@ def _serve_with_restarts(
             if begun or next_settings is settings:
                 raise
             log.warning(
-                "cannot run with the new settings; goes on as before", reason=error.message
+                "cannot run with the new settings; continuing with the previous ones",
+                reason=error.message,
             )
             next_settings = settings
 

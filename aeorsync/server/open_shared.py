@@ -23,9 +23,10 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
     """
     if not folder.is_new:
         text = (
-            f"{settings.data} holds the data of a node of its own; nothing was changed. Name"
-            " another folder by -D, or move the data, with the same --postgres, --s3 and --auth:"
-            f" aeorsync move -D {shlex.quote(str(settings.data))} --to shared"
+            f"{settings.data} contains the data of a node with a local store; nothing was "
+            "changed. Choose another folder with -D, or move the data, with the same "
+            f"--postgres, --s3 and --auth: aeorsync move -D {shlex.quote(str(settings.data))} "
+            "--to shared"
         )
         raise StartupError(text, Exit.CONFIG)
     folder.make()

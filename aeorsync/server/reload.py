@@ -54,11 +54,14 @@ class Reloader:
             try:
                 settings = await bridge.run(self._reload)
             except StartupError as error:
-                log.warning("settings not taken; all stays as it was", reason=error.message)
+                log.warning(
+                    "new settings rejected; the current settings remain in effect",
+                    reason=error.message,
+                )
             else:
                 if settings is not None:
                     return settings
-                log.info("settings read again")
+                log.info("settings reloaded")
             if self._must_restart:
                 return self._settings
 
@@ -73,7 +76,7 @@ class Reloader:
         was, now = self._settings, self._reread()
         fixed = {name: getattr(was, name) for name in _RESTART_ONLY_SETTINGS}
         if any(getattr(now, name) != value for name, value in fixed.items()):
-            log.warning("a restart is needed for another data folder, host or port")
+            log.warning("changing the data folder, host or port requires a restart")
             now = replace(now, **fixed)
         if now.cluster_ca is not None:
             load_trust(now.cluster_ca)

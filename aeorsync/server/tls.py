@@ -71,7 +71,7 @@ class NodeTls:
         try:
             self._reject_revoked(serial)
         except RevokedError as error:
-            log.warning("this node is shut out", reason=error.message)
+            log.warning("this node's certificate has been revoked", reason=error.message)
 
     @property
     def fingerprint(self) -> str | None:

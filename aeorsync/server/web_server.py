@@ -120,7 +120,7 @@ class WebServer:
                     await asyncio.sleep(_POLL_SECONDS)
                 return
         # A client retries after a broken connection, but would treat an error as final.
-        log.warning("requests did not end in time, and are cut off", requests=len(tasks))
+        log.warning("requests did not finish in time and are being aborted", requests=len(tasks))
         for connection in tuple(connections):
             connection.cut()
         await asyncio.sleep(_POLL_SECONDS)
@@ -202,12 +202,17 @@ def listen_at(host: str, port: int, flag: str) -> list[socket.socket]:
     try:
         return _listen(host, port)
     except UnicodeError as error:
-        text = f"cannot listen on {host}: that is no name or address; choose another --host"
+        text = (
+            f"cannot listen on {host}: it is not a valid host name or address; choose another "
+            "--host"
+        )
         raise StartupError(text, Exit.CONFIG) from error
     except OSError as error:
         where = f"{host}:{port}"
         if error.errno == errno.EADDRINUSE:
-            text = f"{where} is in use; stop what runs there, or choose another {flag}"
+            text = (
+                f"{where} is in use; stop the program that listens there, or choose another {flag}"
+            )
         else:
             text = f"cannot listen on {where}: {error.strerror}"
         raise StartupError(text, Exit.PORT_IN_USE) from error
