@@ -118,14 +118,14 @@ class Background:
 
     def _create_purge_worker(self) -> PurgeWorker:
         """Return the object that carries out this node's part of purges. Blocking."""
-        node, texts = self.node, self.settings.data / database.FILE_NAME
-        forget_texts = partial(database.remove, texts)
+        node, search_index = self.node, self.settings.data / database.FILE_NAME
+        remove_search_index = partial(database.remove, search_index)
 
         def passes(node_id: int, path: str) -> bool:
             links = tuple(node.member.links.all.values())  # the event loop may change them
             return passes_from(node_id, path, [link.record for link in links])
 
-        return PurgeWorker(node.repository, node.files.collector, node.wall, forget_texts, passes)
+        return PurgeWorker(node.repository, node.files.collector, node.wall, remove_search_index, passes)
 
 
 def open_search(
@@ -138,21 +138,21 @@ def open_search(
     return None
 
 
-def process_url(settings: Settings, port: int, seen_at: str | None) -> str:
+def process_url(settings: Settings, port: int, client_address: str | None) -> str:
     """Return the URL at which other processes of the same node reach this process.
 
     ``client_address`` is the address from which this process connects to the database, or None for
     a local database.
     """
-    place, host = settings.shared, settings.host
-    if place is not None and place.own_url is not None:
-        return place.own_url
-    if seen_at is None or is_loopback(seen_at):
-        seen_at = "localhost"
+    location, host = settings.shared, settings.host
+    if location is not None and location.own_url is not None:
+        return location.own_url
+    if client_address is None or is_loopback(client_address):
+        client_address = "localhost"
     elif is_loopback(host):
         text = f"processes on other machines cannot reach {host}: specify a URL with --own-url"
         raise StartupError(text, Exit.CONFIG)
-    host = seen_at if host in _WILDCARD_HOSTS else host
+    host = client_address if host in _WILDCARD_HOSTS else host
     scheme = "https" if settings.has_tls else "http"
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
@@ -166,15 +166,15 @@ async def carry_out_join(
         return
     # An AeorDB node is not a member and acknowledges nothing. The peer connection learns its id
     # later.
-    known = None if granted.is_foreign else granted.node_id
+    peer_id = None if granted.is_foreign else granted.node_id
     with bus.listen() as commits:
-        if known is not None:
+        if peer_id is not None:
             await member.guarantees.vote.begin_joining()
-            await bridge.run(Members(data.repository).rejoin, granted.left, through=known)
-        await member.admit(granted.address, granted.terms, known)
-        note = fingerprint(data.key)
+            await bridge.run(Members(data.repository).rejoin, granted.left, through=peer_id)
+        await member.admit(granted.address, granted.terms, peer_id)
+        key_fingerprint = fingerprint(data.key)
         for address in filter(None, (granted.address, granted.settled)):
-            await bridge.run(JOINED.at(address).write, data.repository, note)
+            await bridge.run(JOINED.at(address).write, data.repository, key_fingerprint)
         await bridge.run(folder.forget_grant)
         # The cluster's API keys arrive with the first entries; before that, no login works here.
         with contextlib.suppress(TimeoutError):
@@ -199,14 +199,14 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
     async def loop() -> None:
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
-        pressed = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
-        spare = _GcTrigger(
+        disk_full = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
+        surplus = _GcTrigger(
             node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S
         )
         while True:
             await bridge.run(node.repository.store.room.keep)
-            await pressed.submit_if_due()
-            await spare.submit_if_due()
+            await disk_full.submit_if_due()
+            await surplus.submit_if_due()
             await asyncio.sleep(poll_s)
             now_ms = node.wall.now_ms()
             if node.wall.monotonic() - last_trim > _CACHE_TRIM_S:
@@ -235,13 +235,13 @@ class _GcTrigger:
         self,
         node: Node,
         cron: str,
-        is_pressed: Callable[[], bool],
+        is_needed: Callable[[], bool],
         max_pause_s: float = _MAX_GC_PAUSE_S,
     ) -> None:
         self._node = node
         self._max_pause_s = max_pause_s
         self._cron = cron
-        self._is_pressed = is_pressed
+        self._is_pressed = is_needed
         self._pause_s = _INITIAL_GC_PAUSE_S
         self._next_at = node.wall.monotonic()
 
