@@ -37,7 +37,7 @@ class OwnCertificate:
         node_id: int,
         names: Callable[[], Iterable[str]],
         wall: WallClock,
-        show: Callable[[int], None],
+        install: Callable[[int], None],
     ) -> None:
         """Initialize the state. `renew` issues the first certificate.
 
@@ -49,7 +49,7 @@ class OwnCertificate:
         self._node_id = node_id
         self._names = names
         self._wall = wall
-        self._show = show
+        self._show = install
         self._shown: NodeCertificate | None = None
 
     async def renew(self, revoked_until: int = 0) -> None:
@@ -60,11 +60,11 @@ class OwnCertificate:
         Raises:
             StartupError: The certificate cannot be stored.
         """
-        fresh = await bridge.run(self._usable_certificate, revoked_until)
-        if fresh is self._shown:
+        certificate = await bridge.run(self._usable_certificate, revoked_until)
+        if certificate is self._shown:
             return
-        self._shown = fresh
-        self._show(int(fresh.serial))
+        self._shown = certificate
+        self._show(int(certificate.serial))
 
     async def keep(self) -> None:
         """Renew the certificate whenever that is due; runs until cancelled."""
@@ -77,22 +77,22 @@ class OwnCertificate:
 
     def _usable_certificate(self, revoked_until: int) -> NodeCertificate:
         """Return the current certificate if it is usable, or else a newly issued one."""
-        shown = self._shown or self._load_certificate()
+        current = self._shown or self._load_certificate()
         now, names = datetime.fromtimestamp(self._wall.now_ms() / 1000, UTC), [*self._names()]
-        if shown is None:
+        if current is None:
             secret = randomness.token_bytes(KEY_SIZE)
-            fresh = self._authority.issue(secret, self._node_id, names, now, revoked_until)
-        elif shown.needs_renewal(now) or not shown.has(names):
-            fresh = self._authority.renew(shown, names, now)
+            certificate = self._authority.issue(secret, self._node_id, names, now, revoked_until)
+        elif current.needs_renewal(now) or not current.has(names):
+            certificate = self._authority.renew(current, names, now)
         else:
-            return shown
+            return current
         try:
-            write_once(self._file, fresh.pem, mode=0o600)
+            write_once(self._file, certificate.pem, mode=0o600)
         except OSError as error:
             text = f"the certificate cannot be written to {self._file}: {error.strerror}"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
-        log.info("certificate issued", valid_until=f"{fresh.valid_until:%Y-%m-%d}")
-        return fresh
+        log.info("certificate issued", valid_until=f"{certificate.valid_until:%Y-%m-%d}")
+        return certificate
 
     def _load_certificate(self) -> NodeCertificate | None:
         """Return the stored certificate, or None if it is missing or not this node's."""
