@@ -23,7 +23,7 @@ class UnknownAuthorityError(StartupError):
         self.question = trust_prompt(address, fingerprint)
 
 
-async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
+async def dial_first(address: str, expected: str | None, dial: Dial) -> Dial:
     """Return a `Dial` that connects to the node to join and trusts only its CA.
 
     ``expected`` is the CA fingerprint, if the user supplied one. ``dial`` connects to nodes whose
@@ -35,22 +35,22 @@ async def dial_first(address: str, given: str | None, dial: Dial) -> Dial:
     """
     if not address.startswith("https:"):
         return dial
-    if given is None and await is_trusted(dial(address, None).connection):
+    if expected is None and await is_trusted(dial(address, None).connection):
         return dial
     with as_startup_errors():
         authority = await fetch_untrusted_ca(address)
     if authority is None:
-        if given is None:
+        if expected is None:
             return dial  # the connection attempt will report the certificate error
-        text = f"cannot join: {address} does not prove that it belongs to the cluster {given}"
+        text = f"cannot join: {address} does not prove that it belongs to the cluster {expected}"
         raise StartupError(text, Exit.TLS)
     found = fingerprint(authority)
-    if given is None:
+    if expected is None:
         raise UnknownAuthorityError(address, found)
-    if found != given:
+    if found != expected:
         raise StartupError(
             f"cannot join: the certificate authority of {address} has the fingerprint "
-            f"{found}, not {given}; nothing was sent. The node belongs to another cluster, or "
+            f"{found}, not {expected}; nothing was sent. The node belongs to another cluster, or "
             "someone is impersonating it",
             Exit.TLS,
         )
