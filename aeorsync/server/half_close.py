@@ -51,8 +51,8 @@ class ResetWatcher:
         # The event loop has stopped reading the socket, so it does not notice a reset.
         if self._transport.is_closing():
             return
-        wire = self._transport.get_extra_info("socket")
-        if wire.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+        sock = self._transport.get_extra_info("socket")
+        if sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._transport.abort()
         else:
             self._checking = self._schedule_check(min(2 * pause, _LONGEST_PAUSE_SECONDS))
