@@ -359,19 +359,19 @@ class BoundedProtocol(HttpToolsProtocol):
         super()._start_asgi_task(cycle, cast("Any", serve))
 
     @contextmanager
-    def _bind_memory_budget(self, lender: long_body.BodyMemoryBudget) -> Iterator[None]:
+    def _bind_memory_budget(self, budget: long_body.BodyMemoryBudget) -> Iterator[None]:
         """Implement `runtime.long_body.BudgetBinder`."""
-        self._set_memory_budget(lender)
+        self._set_memory_budget(budget)
         try:
             yield
         finally:
-            if self._lender is lender:  # else the next request has begun
+            if self._lender is budget:  # else the next request has begun
                 self._set_memory_budget(None)
 
-    def _set_memory_budget(self, lender: long_body.BodyMemoryBudget | None) -> None:
-        self._lender = lender
+    def _set_memory_budget(self, budget: long_body.BodyMemoryBudget | None) -> None:
+        self._lender = budget
         if self._long_body is not None:
-            self._long_body.borrow(lender)
+            self._long_body.borrow(budget)
 
     def on_response_complete(self) -> None:
         """Continue with the next request, or stop reading if the connection was refused."""
@@ -410,11 +410,11 @@ class BoundedProtocol(HttpToolsProtocol):
 
         The transport's buffer is a poor measure, as the kernel drains it in steps of about a MiB.
         """
-        wire, held = (
+        sock, held = (
             self.transport.get_extra_info("socket"),
             self.transport.get_write_buffer_size(),
         )
-        flow = sockets.Flow() if wire is None else sockets.flow(wire)
+        flow = sockets.Flow() if sock is None else sockets.flow(sock)
         return flow.taken or -held, bool(held or flow.unsent or flow.is_sending)
 
     def _cancel_send_timer(self) -> None:
@@ -607,15 +607,15 @@ class BodyProtocol(asyncio.BufferedProtocol):
         elif self._timer is None:
             self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
 
-    def borrow(self, lender: BodyMemoryBudget | None) -> None:
+    def borrow(self, budget: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``budget`` from now on. None disables large buffers."""
         self._save()
-        self._lender = lender
+        self._lender = budget
 
     def _grow_buffer(self) -> None:
         """Switch to a large buffer, if the memory budget allows."""
-        lender = self._lender
-        if lender is not None and not lender.should_save and lender.try_take(BUFFER_COST):
+        budget = self._lender
+        if budget is not None and not budget.should_save and budget.try_take(BUFFER_COST):
             self._owes = True
             self._rest.gather(BODY_BLOCK_SIZE)
 
