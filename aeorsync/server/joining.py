@@ -130,10 +130,10 @@ class Joiner:
                 raise kind(f"{error.message}; nothing was changed") from error
 
     async def _join(self, request: JoiningRequest, *, is_host: bool) -> JoiningReply:
-        address, given = parse_address(request.address), request.fingerprint
+        address, supplied = parse_address(request.address), request.fingerprint
         name = self.settings.name or gethostname()
         secret, known = await redeem_code(
-            address, request.key, given and parse_fingerprint(given), name
+            address, request.key, supplied and parse_fingerprint(supplied), name
         )
         dial = dialer(any_certificate)
         if request.verify_tls:
@@ -205,9 +205,9 @@ class Joiner:
         """
         now = SystemClock().now_ms() // 1000
         address, terms = remote.connection.address, _terms(request)
-        here = own_url(msgspec.structs.replace(self.settings, join=address), self.port)
-        order = JoiningRequest(
-            address=here,
+        own_address = own_url(msgspec.structs.replace(self.settings, join=address), self.port)
+        join_request = JoiningRequest(
+            address=own_address,
             key=tokens.mint(self.data.key, ROOT, issued=now, expires=now + _JOIN_TOKEN_S),
             merge=request.merge or is_host,
             verify_tls=request.verify_tls,
@@ -218,7 +218,7 @@ class Joiner:
         node_id = (await remote.clock(0)).node_id
         terms = msgspec.structs.replace(terms, start_time=UNSET)
         async with self._linked_ahead(address, terms, node_id):
-            await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(order))
+            await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(join_request))
         # Use the address that works from here, whatever the node has advertised since.
         await self.member.add_peer(address, terms, node_id)
         await _wait_until_ready(remote)
@@ -244,8 +244,8 @@ class Joiner:
             yield
         except AeorError as error:
             # A busy node may be processing this same request, if it was sent twice.
-            is_told = bool(error.told) and not isinstance(error, BusyError)
-            is_refused = is_told or isinstance(error, NotFoundError)
+            has_response = bool(error.told) and not isinstance(error, BusyError)
+            is_refused = has_response or isinstance(error, NotFoundError)
             if is_refused and node_id not in await self.member.roster.present():
                 if stored.id in before:
                     old = changed_fields(stored, msgspec.structs.asdict(before[stored.id]))
@@ -275,7 +275,7 @@ async def _is_standalone(remote: PeerClient) -> bool:
     """Return whether a node is standalone; False for an AeorDB node, which cannot join."""
     try:
         response = await remote.connection.call("GET", "/sync/members")
-        shown = msgspec.json.decode(response, type=_RemoteMemberList)
+        members = msgspec.json.decode(response, type=_RemoteMemberList)
     except (NotFoundError, *UNREADABLE):
         return False
-    return all(one.is_self or one.removed_at is not None for one in shown.items)
+    return all(one.is_self or one.removed_at is not None for one in members.items)
