@@ -85,12 +85,12 @@ class LeaderElection:
 
     async def run(self) -> None:
         """Check the lease periodically, and sooner if the leader does not respond."""
-        doubt = self._node.caretaker.is_doubted
+        leader_unresponsive = self._node.caretaker.is_doubted
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(BEAT_S):
-                    await doubt.wait()
-            doubt.clear()
+                    await leader_unresponsive.wait()
+            leader_unresponsive.clear()
             await self.check_lease()
             await asyncio.sleep(_PAUSE_S)
 
@@ -106,19 +106,19 @@ class LeaderElection:
             await asyncio.sleep(_POLL_S)
             await self.check_lease()
 
-    async def _follow(self, news: CommitListener) -> None:
+    async def _follow(self, listener: CommitListener) -> None:
         """Follow the notifications until the connection is lost."""
         loop, notified = asyncio.get_running_loop(), asyncio.Event()
 
         def take() -> None:
-            if news.take():
+            if listener.take():
                 notified.set()
-            if not news.is_open:
-                loop.remove_reader(news.fileno())
+            if not listener.is_open:
+                loop.remove_reader(listener.fileno())
 
-        loop.add_reader(news.fileno(), take)
+        loop.add_reader(listener.fileno(), take)
         try:
-            while news.is_open:
+            while listener.is_open:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(_POLL_S):
                         await notified.wait()
@@ -126,5 +126,5 @@ class LeaderElection:
                 await self._node.caretaker.catch_up()
         finally:
             self._news = None
-            loop.remove_reader(news.fileno())
-            news.close()
+            loop.remove_reader(listener.fileno())
+            listener.close()
