@@ -133,21 +133,21 @@ def _serve_with_restarts(
 
     If the node cannot start with the new settings, it is started with the previous ones.
     """
-    begun: list[Ready] = []
+    started: list[Ready] = []
 
     def on_ready(ready: Ready) -> None:
-        begun.append(ready)
+        started.append(ready)
         if ready.root_key:  # the rest was announced at the first start
             announce(ready)
 
     next_settings = serve(settings, announce)
     while next_settings is not None:
-        begun.clear()
+        started.clear()
         release_memory(also_old=True)  # free the previous node instance and its caches
         try:
             settings, next_settings = next_settings, serve(next_settings, on_ready)
         except AeorError as error:
-            if begun or next_settings is settings:
+            if started or next_settings is settings:
                 raise
             log.warning(
                 "cannot run with the new settings; continuing with the previous ones",
@@ -211,11 +211,11 @@ async def _start(
     restart: Callable[[], None],
 ) -> Ready:
     """Open the data folder and start the node; ``stack`` stops the node and closes the folder."""
-    others = stack.enter_context(listen_on_cluster_port(settings))
+    cluster_listeners = stack.enter_context(listen_on_cluster_port(settings))
     wall, folder = SystemClock(), DataFolder(settings.data)
     data = await open_data(settings, folder, gate, port)
     stack.push_async_callback(bridge.run, data.repository.close)
-    given, settings = settings, await bridge.run(with_changes, settings, data.repository)
+    configured, settings = settings, await bridge.run(with_changes, settings, data.repository)
     bus, counters = _register_commit_listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await bridge.run(_open_book, folder)
@@ -285,7 +285,7 @@ async def _start(
     supervisor.start("certificate", tls.keep)
     supervisor.start("link uses", partial(node.limits.link_tally.keep, node.note_link_use))
     supervisor.start("webdav reads", node.files.dav_reads.run)
-    await stack.enter_async_context(ClusterPort(node, given, settings).serving(others))
+    await stack.enter_async_context(ClusterPort(node, configured, settings).serving(cluster_listeners))
     url = own_url(settings, port)
     return Ready(
         version=__version__,
