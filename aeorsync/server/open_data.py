@@ -119,10 +119,10 @@ async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, p
 
 
 def _open_shared(
-    settings: Settings, folder: DataFolder, place: SharedPlace
+    settings: Settings, folder: DataFolder, location: SharedPlace
 ) -> tuple[Repository, IdentityKeys | None]:
     """Open the data that several processes share, and the identity file of this machine."""
-    repository = open_shared(settings, folder, place)
+    repository = open_shared(settings, folder, location)
     try:
         return repository, identity_keys(settings, repository)
     except BaseException:
@@ -141,12 +141,12 @@ async def _open_folder(
         if settings.join:
             settings, dial = await _prepare_join(settings, settings.join, dial)
         granted = await ask_to_join(settings, gate, node_id, port, dial)
-        was_there = folder.path.exists()
+        existed = folder.path.exists()
         folder.make()
         try:
             repository = await bridge.run(open_repository, folder, node_id, settings.keep_versions)
         except BaseException:
-            if not was_there:
+            if not existed:
                 with contextlib.suppress(OSError):
                     folder.path.rmdir()
             raise
@@ -160,9 +160,9 @@ async def _open_folder(
             keys = await bridge.run(identity_keys, settings, repository)
             if settings.join and not _has_joined(folder, repository, settings.join):
                 settings, dial = await _prepare_join(settings, settings.join, dial)
-            ask = partial(ask_to_join, settings, gate, repository.head.node, port, dial)
+            request_join = partial(ask_to_join, settings, gate, repository.head.node, port, dial)
             identity = None if keys is None else keys.identity
-            granted = await join_existing(settings, folder, repository, identity, dial, ask)
+            granted = await join_existing(settings, folder, repository, identity, dial, request_join)
         except BaseException:
             await bridge.run(repository.close)
             raise
@@ -196,7 +196,7 @@ async def join_existing(
     repository: Repository,
     identity: Identity | None,
     dial: Dial,
-    ask: Callable[[], Awaitable[GrantedJoin | None]],
+    request_join: Callable[[], Awaitable[GrantedJoin | None]],
 ) -> GrantedJoin | None:
     """Join an existing node to the configured cluster, unless it is already a member.
 
@@ -210,9 +210,9 @@ async def join_existing(
     if not settings.merge and settings.join_token is not None:
         key = _present_key(folder, identity)
         names = [] if key is None else [key.fingerprint, *former_names(repository, key)]
-        ours = None if key is None else partial(peer_token, key, SystemClock())
-        await require_consent(repository, names, settings.join, settings.join_token, ours, dial)
-    granted = await ask()
+        own_token = None if key is None else partial(peer_token, key, SystemClock())
+        await require_consent(repository, names, settings.join, settings.join_token, own_token, dial)
+    granted = await request_join()
     if settings.merge:
         before = partial(auto_snapshot, repository, reason="join")
         with contextlib.suppress(DeniedError):  # automatic snapshots are switched off
@@ -284,11 +284,11 @@ def _load_keys(
     joined = None if granted is None else granted.address
     shares_keys = keys is None and not (granted and granted.is_foreign)
     if granted is not None:
-        theirs = SigningKey.from_text(granted.signing_key)
-        if not granted.is_foreign and _comes_with_files(folder, repository, theirs):
+        cluster_key = SigningKey.from_text(granted.signing_key)
+        if not granted.is_foreign and _comes_with_files(folder, repository, cluster_key):
             APART.write(repository, value=True)
-        choose(repository, theirs)
-        folder.save_signing_key(theirs)
+        choose(repository, cluster_key)
+        folder.save_signing_key(cluster_key)
     if keys is not None:
         if keys.new_root_key is not None:
             folder.save_unshown_key(keys.new_root_key)
