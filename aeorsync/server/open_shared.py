@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
 
-def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> Repository:
+def open_shared(settings: Settings, folder: DataFolder, location: SharedPlace) -> Repository:
     """Open or create the repository in the database and the bucket. Blocking.
 
     The data folder holds only files that are private to this process.
@@ -30,7 +30,7 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
         )
         raise StartupError(text, Exit.CONFIG)
     folder.make()
-    store = open_place(place, folder.path)
+    store = open_place(location, folder.path)
     try:
         return Repository(store, SystemClock(), settings.keep_versions)
     except BaseException:
@@ -39,7 +39,7 @@ def open_shared(settings: Settings, folder: DataFolder, place: SharedPlace) -> R
         raise
 
 
-def open_place(place: SharedPlace, folder: Path | None = None) -> "SharedStore":
+def open_place(location: SharedPlace, folder: Path | None = None) -> "SharedStore":
     """Open or create the store in the database and the bucket. Blocking.
 
     ``folder`` is the data folder of this process, or None if it needs none.
@@ -49,4 +49,4 @@ def open_place(place: SharedPlace, folder: Path | None = None) -> "SharedStore":
     except ModuleNotFoundError as error:
         text = f"--store shared needs {error.name}: pip install 'aeorsync[shared]'"
         raise StartupError(text, Exit.CONFIG) from error
-    return open_store(place, folder)
+    return open_store(location, folder)
