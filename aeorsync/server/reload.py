@@ -32,12 +32,12 @@ log = get_logger(__name__)
 class Reloader:
     """Compares the running settings with those in the configuration files."""
 
-    def __init__(self, settings: Settings, reread: Reread, shown: ssl.SSLContext | None) -> None:
+    def __init__(self, settings: Settings, reread: Reread, tls_context: ssl.SSLContext | None) -> None:
         """Record the current settings. ``tls_context`` is None without TLS."""
         self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)
         self._reread = reread
-        self._shown = shown
+        self._shown = tls_context
         self._authorities = _read(settings.cluster_ca)
         self._must_restart = False
 
@@ -73,32 +73,32 @@ class Reloader:
         Raises:
             StartupError: The settings or the certificate cannot be used.
         """
-        was, now = self._settings, self._reread()
-        fixed = {name: getattr(was, name) for name in _RESTART_ONLY_SETTINGS}
-        if any(getattr(now, name) != value for name, value in fixed.items()):
+        old, new = self._settings, self._reread()
+        fixed = {name: getattr(old, name) for name in _RESTART_ONLY_SETTINGS}
+        if any(getattr(new, name) != value for name, value in fixed.items()):
             log.warning("changing the data folder, host or port requires a restart")
-            now = replace(now, **fixed)
-        if now.cluster_ca is not None:
-            load_trust(now.cluster_ca)
-        if now.tls_cert is not None:
-            fresh = _load_tls_context(now.tls_cert, now.tls_key)
+            new = replace(new, **fixed)
+        if new.cluster_ca is not None:
+            load_trust(new.cluster_ca)
+        if new.tls_cert is not None:
+            new_context = _load_tls_context(new.tls_cert, new.tls_key)
             if self._shown is not None:
-                _switch_certificate(self._shown, fresh)
-        is_same = now == was and _read(now.cluster_ca) == self._authorities
-        return None if is_same else now
+                _switch_certificate(self._shown, new_context)
+        is_same = new == old and _read(new.cluster_ca) == self._authorities
+        return None if is_same else new
 
 
 def _load_tls_context(cert: Path, key: Path | None) -> ssl.SSLContext:
-    fresh = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    new_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     try:
-        fresh.load_cert_chain(cert, key)
+        new_context.load_cert_chain(cert, key)
     except (OSError, ssl.SSLError) as error:
         text = f"the TLS certificate {cert} cannot be used: {error}"
         raise StartupError(text, Exit.TLS) from error
-    return fresh
+    return new_context
 
 
-def _switch_certificate(shown: ssl.SSLContext, fresh: ssl.SSLContext) -> None:
+def _switch_certificate(tls_context: ssl.SSLContext, new_context: ssl.SSLContext) -> None:
     """Use another certificate for new connections.
 
     Loading it into the active context would install the certificate before its key, and a
@@ -106,9 +106,9 @@ def _switch_certificate(shown: ssl.SSLContext, fresh: ssl.SSLContext) -> None:
     """
 
     def answer(connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
-        connection.context = fresh
+        connection.context = new_context
 
-    shown.sni_callback = answer
+    tls_context.sni_callback = answer
 
 
 def _read(path: Path | None) -> bytes:
