@@ -74,9 +74,9 @@ def date_field() -> tuple[bytes, bytes]:
 
 def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
     """Set whether a connection ends with a TCP reset, even if this process is killed."""
-    wire = transport.get_extra_info("socket")
-    if wire is not None and wire.fileno() >= 0:
-        wire.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
+    sock = transport.get_extra_info("socket")
+    if sock is not None and sock.fileno() >= 0:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
 
 
 class Sender:
@@ -91,11 +91,11 @@ class Sender:
     """
 
     def __init__(
-        self, cycle: RequestResponseCycle, receive: Receive, leave: Callable[[], None]
+        self, cycle: RequestResponseCycle, receive: Receive, close_after_request: Callable[[], None]
     ) -> None:
         self._cycle = cycle
         self._receive = receive
-        self._leave = leave
+        self._leave = close_after_request
         self._is_unframed = False
         self._fields: Iterable[tuple[bytes, bytes]] = ()
 
@@ -132,17 +132,17 @@ class Sender:
     @asynccontextmanager
     async def outlets(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
         """Implement `runtime.socket_writer.SocketWriterProvider`, if the length is known."""
-        outlet = await self._open_socket_writer(is_light=is_light)
-        if outlet is None:
+        writer = await self._open_socket_writer(is_light=is_light)
+        if writer is None:
             yield None
             return
         Sender._is_lent = Sender._is_lent or not is_light
         try:
-            with outlet:
-                yield outlet
+            with writer:
+                yield writer
         finally:
             Sender._is_lent = Sender._is_lent and is_light
-            self._cycle.expected_content_length -= outlet.sent
+            self._cycle.expected_content_length -= writer.sent
 
     async def _open_socket_writer(self, *, is_light: bool) -> SocketWriter | None:
         transport = self._cycle.transport
