@@ -27,14 +27,14 @@ log = get_logger(__name__)
 class NodeTls:
     """The TLS state of one running node. Belongs to its event loop."""
 
-    def __init__(self, settings: Settings, key: SigningKey, shown: ssl.SSLContext | None) -> None:
+    def __init__(self, settings: Settings, key: SigningKey, context: ssl.SSLContext | None) -> None:
         """Initialize the state. ``context`` is the web server's TLS context.
 
         `start` issues the certificate.
         """
         self._settings = settings
         self._key = key
-        self._shown = shown
+        self._shown = context
         self._own: OwnCertificate | None = None
         # Host names by which callers reached the node. The next certificate includes them.
         self.called: set[str] = set()
