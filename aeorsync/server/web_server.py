@@ -77,11 +77,11 @@ class WebServer:
             while True:
                 await self._await_room()
                 try:
-                    wire, _ = await loop.sock_accept(listener)
+                    sock, _ = await loop.sock_accept(listener)
                 except OSError:  # too many open files, or the client has left
                     await asyncio.sleep(_POLL_SECONDS)
                 else:
-                    handshake = loop.create_task(self._shake_hands(wire))
+                    handshake = loop.create_task(self._shake_hands(sock))
                     self._handshakes[handshake] = loop.time()
                     handshake.add_done_callback(self._handshakes.pop)
 
@@ -95,10 +95,10 @@ class WebServer:
                 oldest.cancel()
             await asyncio.wait([oldest], timeout=_POLL_SECONDS)
 
-    async def _shake_hands(self, wire: socket.socket) -> None:
+    async def _shake_hands(self, sock: socket.socket) -> None:
         with contextlib.suppress(OSError):  # no TLS, untrusted certificate, or disconnect
             await asyncio.get_running_loop().connect_accepted_socket(
-                self._connect, wire, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
+                self._connect, sock, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
             )
 
     async def stop(self) -> None:
