@@ -90,18 +90,18 @@ class Background:
         """
         self.supervisor.start("keys", exposed_keys_loop(self.node))
         if self.settings.shared is None:
-            await self._work()
+            await self._start_leader_work()
             return
         from aeorsync.server.leader_election import LeaderElection  # noqa: PLC0415  # needs psycopg
 
         store = cast("SharedStore", self.node.repository.store)
         url = process_url(self.settings, port, await bridge.run(store.own_address))
-        election = LeaderElection(self.node, store, url, self._work, restart)
+        election = LeaderElection(self.node, store, url, self._start_leader_work, restart)
         await election.check_lease()
         self.supervisor.start("caretaker", election.run)
         self.supervisor.start("news", election.follow_other_processes)
 
-    async def _work(self) -> None:
+    async def _start_leader_work(self) -> None:
         node, supervisor = self.node, self.supervisor
         await node.member.start()
         await carry_out_join(DataFolder(self.settings.data), node.member, self.data, node.bus)
