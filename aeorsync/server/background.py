@@ -241,14 +241,14 @@ class _GcTrigger:
         self._node = node
         self._max_pause_s = max_pause_s
         self._cron = cron
-        self._is_pressed = is_needed
+        self._is_needed = is_needed
         self._pause_s = _INITIAL_GC_PAUSE_S
         self._next_at = node.wall.monotonic()
 
     async def submit_if_due(self) -> None:
         """Submit a collection if the condition holds and the pause has elapsed."""
         now = self._node.wall.monotonic()
-        if not (self._node.gc_interval and self._is_pressed()):
+        if not (self._node.gc_interval and self._is_needed()):
             if now > self._next_at + _MAX_GC_PAUSE_S:
                 self._pause_s = _INITIAL_GC_PAUSE_S
         elif now >= self._next_at:
