@@ -240,7 +240,7 @@ class _GcTrigger:
     ) -> None:
         self._node = node
         self._max_pause_s = max_pause_s
-        self._cron = cron
+        self._schedule_id = cron
         self._is_needed = is_needed
         self._pause_s = _INITIAL_GC_PAUSE_S
         self._next_at = node.wall.monotonic()
@@ -254,7 +254,7 @@ class _GcTrigger:
         elif now >= self._next_at:
             self._next_at = now + self._pause_s
             self._pause_s = min(2 * self._pause_s, self._max_pause_s)
-            await _submit_task(self._node, "gc", {}, self._cron)
+            await _submit_task(self._node, "gc", {}, self._schedule_id)
 
 
 def due_items(
