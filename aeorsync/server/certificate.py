@@ -49,7 +49,7 @@ class OwnCertificate:
         self._node_id = node_id
         self._names = names
         self._wall = wall
-        self._show = install
+        self._install = install
         self._shown: NodeCertificate | None = None
 
     async def renew(self, revoked_until: int = 0) -> None:
@@ -64,7 +64,7 @@ class OwnCertificate:
         if certificate is self._shown:
             return
         self._shown = certificate
-        self._show(int(certificate.serial))
+        self._install(int(certificate.serial))
 
     async def keep(self) -> None:
         """Renew the certificate whenever that is due; runs until cancelled."""
