@@ -50,7 +50,7 @@ class OwnCertificate:
         self._names = names
         self._wall = wall
         self._install = install
-        self._shown: NodeCertificate | None = None
+        self._current: NodeCertificate | None = None
 
     async def renew(self, revoked_until: int = 0) -> None:
         """Issue a certificate unless the current one is usable.
@@ -61,9 +61,9 @@ class OwnCertificate:
             StartupError: The certificate cannot be stored.
         """
         certificate = await bridge.run(self._usable_certificate, revoked_until)
-        if certificate is self._shown:
+        if certificate is self._current:
             return
-        self._shown = certificate
+        self._current = certificate
         self._install(int(certificate.serial))
 
     async def keep(self) -> None:
@@ -77,7 +77,7 @@ class OwnCertificate:
 
     def _usable_certificate(self, revoked_until: int) -> NodeCertificate:
         """Return the current certificate if it is usable, or else a newly issued one."""
-        current = self._shown or self._load_certificate()
+        current = self._current or self._load_certificate()
         now, names = datetime.fromtimestamp(self._wall.now_ms() / 1000, UTC), [*self._names()]
         if current is None:
             secret = randomness.token_bytes(KEY_SIZE)
