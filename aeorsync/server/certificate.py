@@ -45,7 +45,7 @@ class OwnCertificate:
         ``install`` is called with the serial of each new certificate after the file is written.
         """
         self._file = file
-        self._authority = authority
+        self._ca = authority
         self._node_id = node_id
         self._names = names
         self._wall = wall
@@ -81,9 +81,9 @@ class OwnCertificate:
         now, names = datetime.fromtimestamp(self._wall.now_ms() / 1000, UTC), [*self._names()]
         if current is None:
             secret = randomness.token_bytes(KEY_SIZE)
-            certificate = self._authority.issue(secret, self._node_id, names, now, revoked_until)
+            certificate = self._ca.issue(secret, self._node_id, names, now, revoked_until)
         elif current.needs_renewal(now) or not current.has(names):
-            certificate = self._authority.renew(current, names, now)
+            certificate = self._ca.renew(current, names, now)
         else:
             return current
         try:
@@ -97,7 +97,7 @@ class OwnCertificate:
     def _load_certificate(self) -> NodeCertificate | None:
         """Return the stored certificate, or None if it is missing or not this node's."""
         try:
-            stored = self._authority.read(self._file.read_bytes())
+            stored = self._ca.read(self._file.read_bytes())
         except (OSError, ValueError):
             return None
         return stored if stored.serial.node_id == self._node_id else None
