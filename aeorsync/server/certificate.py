@@ -66,7 +66,7 @@ class OwnCertificate:
         self._current = certificate
         self._install(int(certificate.serial))
 
-    async def keep(self) -> None:
+    async def renew_periodically(self) -> None:
         """Renew the certificate whenever that is due; runs until cancelled."""
         while True:
             await asyncio.sleep(CHECK_S)

@@ -83,7 +83,7 @@ class NodeTls:
     async def keep(self) -> None:
         """Renew the certificate of this node whenever that is due; runs until cancelled."""
         if self._own is not None:
-            await self._own.keep()
+            await self._own.renew_periodically()
 
     def trust(self) -> MemberTrust:
         """Return the trust policy for peer certificates, which is created on first use."""
