@@ -122,7 +122,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
         except UnknownAuthorityError as error:
             if not sys.stdin.isatty():
                 raise
-            confirm(error.question, is_agreed=False)
+            confirm(error.prompt, is_agreed=False)
             flags["fingerprint"] = error.fingerprint  # for SIGHUP, too
             settings = msgspec.structs.replace(settings, fingerprint=error.fingerprint)
         except MergeError as error:

@@ -20,7 +20,7 @@ class UnknownAuthorityError(StartupError):
         super().__init__(text, Exit.TLS)
         self.fingerprint = fingerprint
         # The confirmation prompt for a user at a terminal.
-        self.question = trust_prompt(address, fingerprint)
+        self.prompt = trust_prompt(address, fingerprint)
 
 
 async def dial_first(address: str, expected: str | None, dial: Dial) -> Dial:

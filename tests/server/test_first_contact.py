@@ -34,7 +34,7 @@ def test_unknown_ca_requires_user_confirmation() -> None:
     with pytest.raises(UnknownAuthorityError) as caught:
         run(dial_first(ADDRESS, None, dial))
     assert caught.value.fingerprint == fingerprint(SHOWN)
-    assert caught.value.fingerprint in caught.value.question
+    assert caught.value.fingerprint in caught.value.prompt
 
 
 def test_only_the_ca_with_the_given_fingerprint_is_trusted() -> None:
