@@ -29,12 +29,12 @@ class ResetWatcher:
         """Start watching the connection. ``cycle`` is the request in progress."""
         self._transport = transport
         self._loop = asyncio.get_running_loop()
-        self._probing = self._loop.call_later(PROBE_SECONDS, self._probe, cycle)
+        self._probe_timer = self._loop.call_later(PROBE_SECONDS, self._probe, cycle)
         self._checking = self._schedule_check(_CHECK_SECONDS)
 
     def cancel(self) -> None:
         """Stop watching; the connection has ended."""
-        self._probing.cancel()
+        self._probe_timer.cancel()
         self._checking.cancel()
 
     def _probe(self, cycle: RequestResponseCycle) -> None:
