@@ -30,19 +30,19 @@ class ResetWatcher:
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._probe_timer = self._loop.call_later(PROBE_SECONDS, self._probe, cycle)
-        self._checking = self._schedule_check(_CHECK_SECONDS)
+        self._check_timer = self._schedule_check(_CHECK_SECONDS)
 
     def cancel(self) -> None:
         """Stop watching; the connection has ended."""
         self._probe_timer.cancel()
-        self._checking.cancel()
+        self._check_timer.cancel()
 
     def _probe(self, cycle: RequestResponseCycle) -> None:
         may_probe = cycle.scope["http_version"] != HTTP_1_0 and not cycle.response_started
         if may_probe and not self._transport.is_closing():
             self._transport.write(CONTINUE)
-            self._checking.cancel()
-            self._checking = self._schedule_check(_CHECK_SECONDS)
+            self._check_timer.cancel()
+            self._check_timer = self._schedule_check(_CHECK_SECONDS)
 
     def _schedule_check(self, seconds: float) -> asyncio.TimerHandle:
         return self._loop.call_later(seconds, self._check, seconds)
@@ -55,4 +55,4 @@ class ResetWatcher:
         if sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             self._transport.abort()
         else:
-            self._checking = self._schedule_check(min(2 * pause, _LONGEST_PAUSE_SECONDS))
+            self._check_timer = self._schedule_check(min(2 * pause, _LONGEST_PAUSE_SECONDS))
