@@ -45,9 +45,9 @@ class ResetWatcher:
             self._check_timer = self._schedule_check(_CHECK_SECONDS)
 
     def _schedule_check(self, seconds: float) -> asyncio.TimerHandle:
-        return self._loop.call_later(seconds, self._check, seconds)
+        return self._loop.call_later(seconds, self._check_for_reset, seconds)
 
-    def _check(self, pause: float) -> None:
+    def _check_for_reset(self, pause: float) -> None:
         # The event loop has stopped reading the socket, so it does not notice a reset.
         if self._transport.is_closing():
             return
