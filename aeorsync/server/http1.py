@@ -118,7 +118,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def __init__(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401 - passed on
         super().__init__(*args, **kwargs)
         self._is_refused = False
-        self._is_leaving = False
+        self._is_draining = False
         # The fields up to `_pending` describe the request that is arriving.
         self._unread = b""
         """The body-length header of an upgrade request, whose body the parser would skip."""
@@ -173,7 +173,7 @@ class BoundedProtocol(HttpToolsProtocol):
         """Whether the connection only awaits a new request or drains a finished one."""
         cycle = cast("RequestResponseCycle | None", self.cycle)
         is_answered = cycle is None or cycle.response_complete
-        is_busy = self._in_body and not self._is_leaving
+        is_busy = self._in_body and not self._is_draining
         is_open = not (is_busy or self._is_refused or self.transport.is_closing())
         return is_answered and is_open and not self.pipeline
 
@@ -231,7 +231,7 @@ class BoundedProtocol(HttpToolsProtocol):
         try:
             self._feed(memoryview(data))
         except httptools.HttpParserError as error:
-            if self._is_leaving:
+            if self._is_draining:
                 self._close()
                 return
             cause = error.__context__
@@ -261,7 +261,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def on_message_begin(self) -> None:
         """Begin a head; refuse it if the connection closes after the present body."""
-        if self._is_leaving:
+        if self._is_draining:
             raise _RefusedError(_MALFORMED)
         super().on_message_begin()
         self._in_head = True
@@ -319,7 +319,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._long_body = None
         self._cancel_deadline()
         super().on_message_complete()
-        if self._is_leaving:
+        if self._is_draining:
             self._close()
 
     def _count(self, size: int) -> None:
@@ -445,8 +445,8 @@ class BoundedProtocol(HttpToolsProtocol):
         if self.transport.is_closing():
             return  # a timer would keep the connection in memory
         if self._in_body:
-            self._is_leaving = not self._is_refused
-            self._linger(UNWANTED_SECONDS if self._is_leaving else LINGER_SECONDS)
+            self._is_draining = not self._is_refused
+            self._linger(UNWANTED_SECONDS if self._is_draining else LINGER_SECONDS)
         else:
             self._close()
 
