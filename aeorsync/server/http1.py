@@ -120,7 +120,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._is_refused = False
         self._is_draining = False
         # The fields up to `_pending` describe the request that is arriving.
-        self._unread = b""
+        self._upgrade_framing = b""
         """The body-length header of an upgrade request, whose body the parser would skip."""
         self._in_head = False
         self._in_body = False
@@ -252,8 +252,8 @@ class BoundedProtocol(HttpToolsProtocol):
             except httptools.HttpParserUpgrade as upgrade:
                 # The server never upgrades, so the body or the next request follows.
                 data = data[upgrade.args[0] :]
-                if self._unread:
-                    self.parser.feed_data(b"POST / HTTP/1.1\r\n%b\r\n\r\n" % self._unread)
+                if self._upgrade_framing:
+                    self.parser.feed_data(b"POST / HTTP/1.1\r\n%b\r\n\r\n" % self._upgrade_framing)
             else:
                 return
 
@@ -281,9 +281,9 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         """Start the request, or queue it behind earlier ones."""
-        if self._unread:
+        if self._upgrade_framing:
             # The request has started; `_feed` made this head to tell the parser the body's length.
-            self._unread = b""
+            self._upgrade_framing = b""
             self._in_head, self._in_body = False, True
             return
         version = self.parser.get_http_version()
@@ -298,7 +298,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if len(self.pipeline) >= limits.MAX_WAITING:
             raise _RefusedError(_TOO_MANY)
         if self.parser.should_upgrade():
-            self._unread = _find_framing_header(self.headers)
+            self._upgrade_framing = _find_framing_header(self.headers)
         self._left = _get_content_length(self.headers)
         super().on_headers_complete()
         self._in_head, self._in_body = False, True
@@ -312,7 +312,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def on_message_complete(self) -> None:
         """End the body."""
-        if self._unread:
+        if self._upgrade_framing:
             return
         self._pending = self._left = 0
         self._in_body = False
