@@ -129,7 +129,7 @@ class BoundedProtocol(HttpToolsProtocol):
         # Bytes received since the last parser callback; an upper bound on its buffer.
         self._pending = 0
         # Bytes of the body that have not arrived, if the head says how long it is.
-        self._left = 0
+        self._body_left = 0
         self._long_body: BodyProtocol | None = None
         self._lender: long_body.BodyMemoryBudget | None = None
         self._running: RequestResponseCycle | None = None  # `cycle` may be queued after it
@@ -241,8 +241,8 @@ class BoundedProtocol(HttpToolsProtocol):
             self._refuse(_TOO_LARGE)
             return
         self._watch()
-        if self._left >= LONG_BODY and not self.transport.is_closing():
-            self._long_body = BodyProtocol(self, self._left)
+        if self._body_left >= LONG_BODY and not self.transport.is_closing():
+            self._long_body = BodyProtocol(self, self._body_left)
             self._long_body.borrow(self._lender)
 
     def _feed(self, data: memoryview) -> None:
@@ -299,7 +299,7 @@ class BoundedProtocol(HttpToolsProtocol):
             raise _RefusedError(_TOO_MANY)
         if self.parser.should_upgrade():
             self._upgrade_framing = _find_framing_header(self.headers)
-        self._left = _get_content_length(self.headers)
+        self._body_left = _get_content_length(self.headers)
         super().on_headers_complete()
         self._in_head, self._in_body = False, True
         self._size = self._fields = self._pending = 0
@@ -307,14 +307,14 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_body(self, body: bytes) -> None:
         """Receive a part of the body."""
         self._pending = 0
-        self._left -= len(body)
+        self._body_left -= len(body)
         super().on_body(body)
 
     def on_message_complete(self) -> None:
         """End the body."""
         if self._upgrade_framing:
             return
-        self._pending = self._left = 0
+        self._pending = self._body_left = 0
         self._in_body = False
         self._long_body = None
         self._cancel_deadline()
