@@ -131,7 +131,7 @@ class BoundedProtocol(HttpToolsProtocol):
         # Bytes of the body that have not arrived, if the head says how long it is.
         self._body_left = 0
         self._long_body: BodyProtocol | None = None
-        self._lender: long_body.BodyMemoryBudget | None = None
+        self._budget: long_body.BodyMemoryBudget | None = None
         self._running: RequestResponseCycle | None = None  # `cycle` may be queued after it
         self._sender: Sender | None = None  # the sender of `_running`
         self._watcher: ResetWatcher | None = None
@@ -243,7 +243,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._watch()
         if self._body_left >= LONG_BODY and not self.transport.is_closing():
             self._long_body = BodyProtocol(self, self._body_left)
-            self._long_body.borrow(self._lender)
+            self._long_body.borrow(self._budget)
 
     def _feed(self, data: memoryview) -> None:
         while data:
@@ -365,11 +365,11 @@ class BoundedProtocol(HttpToolsProtocol):
         try:
             yield
         finally:
-            if self._lender is budget:  # else the next request has begun
+            if self._budget is budget:  # else the next request has begun
                 self._set_memory_budget(None)
 
     def _set_memory_budget(self, budget: long_body.BodyMemoryBudget | None) -> None:
-        self._lender = budget
+        self._budget = budget
         if self._long_body is not None:
             self._long_body.borrow(budget)
 
