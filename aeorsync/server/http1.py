@@ -135,7 +135,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._running: RequestResponseCycle | None = None  # `cycle` may be queued after it
         self._sender: Sender | None = None  # the sender of `_running`
         self._watcher: ResetWatcher | None = None
-        self._cut_off: RequestResponseCycle | None = None
+        self._truncated: RequestResponseCycle | None = None
         self._deadline: TimerHandle | None = None
         self._sending: TimerHandle | None = None
         self._lingering: TimerHandle | None = None
@@ -331,7 +331,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:  # noqa: ANN401 - uvicorn's type is private
         async def receive() -> Any:  # noqa: ANN401 - passed on
-            message = _DISCONNECT if self._cut_off is cycle else await cycle.receive()
+            message = _DISCONNECT if self._truncated is cycle else await cycle.receive()
             body, cycle.body = cycle.body, cast("bytearray", RequestBody())
             if message["type"] == "http.disconnect" and body and not cycle.response_complete:
                 # Deliver the data received so far, so that the client can resume.
@@ -470,7 +470,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if cycle is not None and not cycle.response_complete:
             cycle.keep_alive = False
             if self._in_body:
-                self._cut_off = cycle
+                self._truncated = cycle
                 cast("dict[str, object]", cycle.scope)[SILENT] = refusal is _SLOW
                 cycle.message_event.set()
             return
