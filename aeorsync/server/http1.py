@@ -137,7 +137,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._watcher: ResetWatcher | None = None
         self._truncated: RequestResponseCycle | None = None
         self._deadline: TimerHandle | None = None
-        self._sending: TimerHandle | None = None
+        self._send_timer: TimerHandle | None = None
         self._lingering: TimerHandle | None = None
         self._last_progress = 0  # the last value of `_progress`
         # When the connection began to wait for the next request.
@@ -396,9 +396,9 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _watch_sending(self) -> None:
         """Set the deadline for the client to read the sent data, if any may be waiting."""
-        if self._sending is None and self in self.connections and self._may_hold_data():
+        if self._send_timer is None and self in self.connections and self._may_hold_data():
             self._last_progress = self._progress()[0]
-            self._sending = self.loop.call_later(SEND_SECONDS, self._end_sending)
+            self._send_timer = self.loop.call_later(SEND_SECONDS, self._end_sending)
 
     def _may_hold_data(self) -> bool:
         # With TLS there is a second buffer, whose size the transport does not tell.
@@ -418,12 +418,12 @@ class BoundedProtocol(HttpToolsProtocol):
         return flow.taken or -held, bool(held or flow.unsent or flow.is_sending)
 
     def _cancel_send_timer(self) -> None:
-        if self._sending is not None:
-            self._sending.cancel()
-            self._sending = None
+        if self._send_timer is not None:
+            self._send_timer.cancel()
+            self._send_timer = None
 
     def _end_sending(self) -> None:
-        self._sending = None
+        self._send_timer = None
         if self._progress()[0] - self._last_progress >= MIN_SENT:
             self._watch_sending()
         elif self._may_hold_data():
