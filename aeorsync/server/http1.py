@@ -138,7 +138,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._truncated: RequestResponseCycle | None = None
         self._deadline: TimerHandle | None = None
         self._send_timer: TimerHandle | None = None
-        self._lingering: TimerHandle | None = None
+        self._linger_timer: TimerHandle | None = None
         self._last_progress = 0  # the last value of `_progress`
         # When the connection began to wait for the next request.
         self.since = self.loop.time()
@@ -181,9 +181,9 @@ class BoundedProtocol(HttpToolsProtocol):
         """Cancel all timers; asyncio calls this when the connection has ended."""
         self._cancel_deadline()
         self._cancel_send_timer()
-        if self._lingering is not None:
+        if self._linger_timer is not None:
             # Otherwise the timer would keep the connection in memory until it fires.
-            self._lingering.cancel()
+            self._linger_timer.cancel()
         if self._watcher is not None:
             self._watcher.cancel()
         self._sender = self._watcher = None
@@ -457,7 +457,7 @@ class BoundedProtocol(HttpToolsProtocol):
         """
         if self.transport.can_write_eof():
             self.transport.write_eof()
-        self._lingering = self.loop.call_later(seconds, self._close)
+        self._linger_timer = self.loop.call_later(seconds, self._close)
 
     # Refusals and deadlines
 
