@@ -150,13 +150,13 @@ class BoundedProtocol(HttpToolsProtocol):
         super().connection_made(transport)
         excess = len(self.connections) - max_connections()
         if excess > 0 and self._evict_idle():
-            self._watch()
+            self._set_read_deadline()
         elif excess > _MAX_REFUSED:
             self.transport.abort()
         elif excess > 0:
             self._refuse(_FULL)
         else:
-            self._watch()
+            self._set_read_deadline()
 
     def _evict_idle(self) -> bool:
         """Close the longest-idle connection, if it has been idle for `IDLE_SECONDS`."""
@@ -240,7 +240,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if self._pending > limits.MAX_HEAD:
             self._refuse(_TOO_LARGE)
             return
-        self._watch()
+        self._set_read_deadline()
         if self._body_left >= LONG_BODY and not self.transport.is_closing():
             self._long_body = BodyProtocol(self, self._body_left)
             self._long_body.borrow(self._budget)
@@ -489,7 +489,7 @@ class BoundedProtocol(HttpToolsProtocol):
         head = b"".join(b"%b: %b\r\n" % field for field in fields)
         self.transport.write(STATUS_LINE[refusal.status] + head + b"\r\n" + body)
 
-    def _watch(self) -> None:
+    def _set_read_deadline(self) -> None:
         """Set the deadline for the next part of a request, if the client has to send one."""
         is_idle = self.cycle is None or self.cycle.response_complete
         if self._in_body:
@@ -509,7 +509,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._deadline = None
         silent_at = BODY_SECONDS + (self._long_body.last_read_at if self._long_body else 0.0)
         if self.flow.read_paused:
-            self._watch()  # the client waits for us, because reading is paused
+            self._set_read_deadline()  # the client waits for us, because reading is paused
         elif silent_at > self.loop.time():
             self._deadline = self.loop.call_at(silent_at, self._end_body)
         else:
