@@ -204,7 +204,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self.cycle.keep_alive = False
             self._watcher = self._watcher or ResetWatcher(self.transport, running)
             return True
-        self.loop.call_soon(self._watch_sending)  # asyncio closes; the client has to read in time
+        self.loop.call_soon(self._set_send_deadline)  # asyncio closes; the client has to read in time
         return False
 
     def timeout_keep_alive_handler(self) -> None:
@@ -353,7 +353,7 @@ class BoundedProtocol(HttpToolsProtocol):
                 if cycle.disconnected and isinstance(error, asyncio.CancelledError):
                     return  # the node is stopping; uvicorn would log an error
                 sender.break_off()
-                self.loop.call_soon(self._watch_sending)  # uvicorn closes
+                self.loop.call_soon(self._set_send_deadline)  # uvicorn closes
                 raise
 
         super()._start_asgi_task(cycle, cast("Any", serve))
@@ -377,7 +377,7 @@ class BoundedProtocol(HttpToolsProtocol):
         """Continue with the next request, or stop reading if the connection was refused."""
         super().on_response_complete()
         self.since = self.loop.time()
-        self._watch_sending()
+        self._set_send_deadline()
         if self._is_refused:
             self.flow.pause_reading()
 
@@ -386,7 +386,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def pause_writing(self) -> None:
         """Make the application wait; asyncio calls this when the send buffer is full."""
         super().pause_writing()
-        self._watch_sending()
+        self._set_send_deadline()
 
     def resume_writing(self) -> None:
         """Resume the application. asyncio calls this when the send buffer has space."""
@@ -394,7 +394,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._cancel_send_timer()
         super().resume_writing()
 
-    def _watch_sending(self) -> None:
+    def _set_send_deadline(self) -> None:
         """Set the deadline for the client to read the sent data, if any may be waiting."""
         if self._send_timer is None and self in self.connections and self._may_hold_data():
             self._last_progress = self._progress()[0]
@@ -425,7 +425,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _end_sending(self) -> None:
         self._send_timer = None
         if self._progress()[0] - self._last_progress >= MIN_SENT:
-            self._watch_sending()
+            self._set_send_deadline()
         elif self._may_hold_data():
             self.cut()
 
@@ -438,7 +438,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _close(self) -> None:
         """Close after the client has read all sent data, or has let the deadline pass."""
         self.transport.close()
-        self._watch_sending()
+        self._set_send_deadline()
 
     def _close_after_request(self) -> None:
         """Close once the rest of an answered request has arrived, or after a timeout."""
