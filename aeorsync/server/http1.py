@@ -398,7 +398,7 @@ class BoundedProtocol(HttpToolsProtocol):
         """Set the deadline for the client to read the sent data, if any may be waiting."""
         if self._send_timer is None and self in self.connections and self._may_hold_data():
             self._last_progress = self._progress()[0]
-            self._send_timer = self.loop.call_later(SEND_SECONDS, self._end_sending)
+            self._send_timer = self.loop.call_later(SEND_SECONDS, self._on_send_deadline)
 
     def _may_hold_data(self) -> bool:
         # With TLS there is a second buffer, whose size the transport does not tell.
@@ -422,7 +422,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._send_timer.cancel()
             self._send_timer = None
 
-    def _end_sending(self) -> None:
+    def _on_send_deadline(self) -> None:
         self._send_timer = None
         if self._progress()[0] - self._last_progress >= MIN_SENT:
             self._set_send_deadline()
