@@ -494,7 +494,7 @@ class BoundedProtocol(HttpToolsProtocol):
         is_idle = self.cycle is None or self.cycle.response_complete
         if self._in_body:
             self._cancel_deadline()
-            self._deadline = self.loop.call_later(BODY_SECONDS, self._end_body)
+            self._deadline = self.loop.call_later(BODY_SECONDS, self._on_body_deadline)
         elif not (self._in_head or is_idle):
             self._cancel_deadline()
         elif self._deadline is None:
@@ -505,13 +505,13 @@ class BoundedProtocol(HttpToolsProtocol):
             self._deadline.cancel()
             self._deadline = None
 
-    def _end_body(self) -> None:
+    def _on_body_deadline(self) -> None:
         self._deadline = None
         silent_at = BODY_SECONDS + (self._long_body.last_read_at if self._long_body else 0.0)
         if self.flow.read_paused:
             self._set_read_deadline()  # the client waits for us, because reading is paused
         elif silent_at > self.loop.time():
-            self._deadline = self.loop.call_at(silent_at, self._end_body)
+            self._deadline = self.loop.call_at(silent_at, self._on_body_deadline)
         else:
             self._refuse(_SLOW)
 
