@@ -498,7 +498,7 @@ class BoundedProtocol(HttpToolsProtocol):
         elif not (self._in_head or is_idle):
             self._cancel_deadline()
         elif self._deadline is None:
-            self._deadline = self.loop.call_later(HEAD_SECONDS, self._end_head)
+            self._deadline = self.loop.call_later(HEAD_SECONDS, self._on_head_deadline)
 
     def _cancel_deadline(self) -> None:
         if self._deadline is not None:
@@ -515,7 +515,7 @@ class BoundedProtocol(HttpToolsProtocol):
         else:
             self._refuse(_SLOW)
 
-    def _end_head(self) -> None:
+    def _on_head_deadline(self) -> None:
         self._deadline = None
         if self._in_head:
             self._refuse(_SLOW)
