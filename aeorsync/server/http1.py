@@ -269,13 +269,13 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def on_url(self, url: bytes) -> None:
         """Receive a part of the request line."""
-        self._count(len(url))
+        self._count_head_bytes(len(url))
         super().on_url(url)
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Receive a header field; trailers are counted and dropped."""
         self._fields += 1
-        self._count(len(name) + len(value) + len(b": \r\n"))
+        self._count_head_bytes(len(name) + len(value) + len(b": \r\n"))
         if self._in_head:
             super().on_header(name, value)
 
@@ -322,7 +322,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if self._is_draining:
             self._close()
 
-    def _count(self, size: int) -> None:
+    def _count_head_bytes(self, size: int) -> None:
         self._size += size
         if self._size > limits.MAX_HEAD or self._fields > limits.MAX_FIELDS:
             raise _RefusedError(_TOO_LARGE)
