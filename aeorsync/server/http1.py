@@ -475,10 +475,10 @@ class BoundedProtocol(HttpToolsProtocol):
                 cycle.message_event.set()
             return
         if not self._in_body:
-            self._write(refusal)
+            self._write_refusal(refusal)
         self._linger(LINGER_SECONDS)
 
-    def _write(self, refusal: Refusal) -> None:
+    def _write_refusal(self, refusal: Refusal) -> None:
         body = msgspec.json.encode(Problem(refusal.text, refusal.code))
         fields = [
             date_field(),
