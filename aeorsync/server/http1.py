@@ -229,7 +229,7 @@ class BoundedProtocol(HttpToolsProtocol):
             return
         self._pending += len(data)
         try:
-            self._feed(memoryview(data))
+            self._feed_parser(memoryview(data))
         except httptools.HttpParserError as error:
             if self._is_draining:
                 self._close()
@@ -245,7 +245,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._long_body = BodyProtocol(self, self._body_left)
             self._long_body.borrow(self._budget)
 
-    def _feed(self, data: memoryview) -> None:
+    def _feed_parser(self, data: memoryview) -> None:
         while data:
             try:
                 self.parser.feed_data(data)
@@ -282,7 +282,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         """Start the request, or queue it behind earlier ones."""
         if self._upgrade_framing:
-            # The request has started; `_feed` made this head to tell the parser the body's length.
+            # The request has started; `_feed_parser` made this head to tell the parser the body's length.
             self._upgrade_framing = b""
             self._in_head, self._in_body = False, True
             return
