@@ -139,7 +139,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._deadline: TimerHandle | None = None
         self._send_timer: TimerHandle | None = None
         self._linger_timer: TimerHandle | None = None
-        self._last_progress = 0  # the last value of `_progress`
+        self._last_progress = 0  # the last value of `_send_progress`
         # When the connection began to wait for the next request.
         self.since = self.loop.time()
 
@@ -216,7 +216,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if self.transport.is_closing():
             # TLS would wait until the client closes, too, which an idle one never does.
             self._cancel_send_timer()
-            before, (self._last_progress, is_waiting) = self._last_progress, self._progress()
+            before, (self._last_progress, is_waiting) = self._last_progress, self._send_progress()
             if self._last_progress == before and not is_waiting:
                 self.transport.abort()
         elif self._running is not None or self.since + IDLE_SECONDS <= self.loop.time():
@@ -397,7 +397,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _set_send_deadline(self) -> None:
         """Set the deadline for the client to read the sent data, if any may be waiting."""
         if self._send_timer is None and self in self.connections and self._may_hold_data():
-            self._last_progress = self._progress()[0]
+            self._last_progress = self._send_progress()[0]
             self._send_timer = self.loop.call_later(SEND_SECONDS, self._on_send_deadline)
 
     def _may_hold_data(self) -> bool:
@@ -405,7 +405,7 @@ class BoundedProtocol(HttpToolsProtocol):
         is_hidden = self.scheme == "https" and self.transport.is_closing()
         return is_hidden or self.transport.get_write_buffer_size() > 0
 
-    def _progress(self) -> tuple[int, bool]:
+    def _send_progress(self) -> tuple[int, bool]:
         """Return a byte count that grows as the client reads, and whether data is pending.
 
         The transport's buffer is a poor measure, as the kernel drains it in steps of about a MiB.
@@ -424,14 +424,14 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _on_send_deadline(self) -> None:
         self._send_timer = None
-        if self._progress()[0] - self._last_progress >= MIN_SENT:
+        if self._send_progress()[0] - self._last_progress >= MIN_SENT:
             self._set_send_deadline()
         elif self._may_hold_data():
             self.cut()
 
     def cut(self) -> None:
         """Close the connection now, with a reset if part of a response is undelivered."""
-        if self._progress()[1]:
+        if self._send_progress()[1]:
             end_by_reset(self.transport)
         self.transport.abort()
 
