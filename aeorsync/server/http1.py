@@ -396,11 +396,11 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _set_send_deadline(self) -> None:
         """Set the deadline for the client to read the sent data, if any may be waiting."""
-        if self._send_timer is None and self in self.connections and self._may_hold_data():
+        if self._send_timer is None and self in self.connections and self._may_have_unsent_data():
             self._last_progress = self._send_progress()[0]
             self._send_timer = self.loop.call_later(SEND_SECONDS, self._on_send_deadline)
 
-    def _may_hold_data(self) -> bool:
+    def _may_have_unsent_data(self) -> bool:
         # With TLS there is a second buffer, whose size the transport does not tell.
         is_hidden = self.scheme == "https" and self.transport.is_closing()
         return is_hidden or self.transport.get_write_buffer_size() > 0
@@ -426,7 +426,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._send_timer = None
         if self._send_progress()[0] - self._last_progress >= MIN_SENT:
             self._set_send_deadline()
-        elif self._may_hold_data():
+        elif self._may_have_unsent_data():
             self.cut()
 
     def cut(self) -> None:
