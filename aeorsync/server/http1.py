@@ -582,7 +582,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         """Replace the connection's protocol until ``left`` more bytes have arrived."""
         self._connection = connection
         self._rest = LongBody(left, SMALL_BUFFER)
-        self._lender: BodyMemoryBudget | None = None
+        self._budget: BodyMemoryBudget | None = None
         self._owes = False
         self._timer: asyncio.TimerHandle | None = None
         # The event loop's time when the last byte arrived.
@@ -610,11 +610,11 @@ class BodyProtocol(asyncio.BufferedProtocol):
     def borrow(self, budget: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``budget`` from now on. None disables large buffers."""
         self._save()
-        self._lender = budget
+        self._budget = budget
 
     def _grow_buffer(self) -> None:
         """Switch to a large buffer, if the memory budget allows."""
-        budget = self._lender
+        budget = self._budget
         if budget is not None and not budget.should_save and budget.try_take(BUFFER_COST):
             self._owes = True
             self._rest.gather(BODY_BLOCK_SIZE)
@@ -622,9 +622,9 @@ class BodyProtocol(asyncio.BufferedProtocol):
     def _save(self) -> None:
         """Deliver the buffered bytes, and switch to a small buffer."""
         self._hand_over()
-        if self._owes and self._lender is not None:
+        if self._owes and self._budget is not None:
             self._rest.gather(SMALL_BUFFER)
-            self._lender.give(BUFFER_COST)
+            self._budget.give(BUFFER_COST)
             self._owes = False
 
     def _hand_over(self) -> None:
