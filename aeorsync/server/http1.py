@@ -583,7 +583,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._connection = connection
         self._rest = LongBody(left, SMALL_BUFFER)
         self._budget: BodyMemoryBudget | None = None
-        self._owes = False
+        self._has_large_buffer = False
         self._timer: asyncio.TimerHandle | None = None
         # The event loop's time when the last byte arrived.
         self.last_read_at = connection.loop.time()
@@ -602,7 +602,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._hand_over()
             if not self._rest.left:
                 self._end()
-            elif not self._owes:
+            elif not self._has_large_buffer:
                 self._grow_buffer()
         elif self._timer is None:
             self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
@@ -616,16 +616,16 @@ class BodyProtocol(asyncio.BufferedProtocol):
         """Switch to a large buffer, if the memory budget allows."""
         budget = self._budget
         if budget is not None and not budget.should_save and budget.try_take(BUFFER_COST):
-            self._owes = True
+            self._has_large_buffer = True
             self._rest.gather(BODY_BLOCK_SIZE)
 
     def _save(self) -> None:
         """Deliver the buffered bytes, and switch to a small buffer."""
         self._hand_over()
-        if self._owes and self._budget is not None:
+        if self._has_large_buffer and self._budget is not None:
             self._rest.gather(SMALL_BUFFER)
             self._budget.give(BUFFER_COST)
-            self._owes = False
+            self._has_large_buffer = False
 
     def _hand_over(self) -> None:
         if self._timer is not None:
