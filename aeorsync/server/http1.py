@@ -243,7 +243,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._set_read_deadline()
         if self._body_left >= LONG_BODY and not self.transport.is_closing():
             self._long_body = BodyProtocol(self, self._body_left)
-            self._long_body.borrow(self._budget)
+            self._long_body.set_memory_budget(self._budget)
 
     def _feed_parser(self, data: memoryview) -> None:
         while data:
@@ -371,7 +371,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def _set_memory_budget(self, budget: long_body.BodyMemoryBudget | None) -> None:
         self._budget = budget
         if self._long_body is not None:
-            self._long_body.borrow(budget)
+            self._long_body.set_memory_budget(budget)
 
     def on_response_complete(self) -> None:
         """Continue with the next request, or stop reading if the connection was refused."""
@@ -607,7 +607,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         elif self._timer is None:
             self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
 
-    def borrow(self, budget: BodyMemoryBudget | None) -> None:
+    def set_memory_budget(self, budget: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``budget`` from now on. None disables large buffers."""
         self._save()
         self._budget = budget
