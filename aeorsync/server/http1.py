@@ -605,11 +605,11 @@ class BodyProtocol(asyncio.BufferedProtocol):
             elif not self._has_large_buffer:
                 self._grow_buffer()
         elif self._timer is None:
-            self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._save)
+            self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._flush_and_shrink)
 
     def set_memory_budget(self, budget: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``budget`` from now on. None disables large buffers."""
-        self._save()
+        self._flush_and_shrink()
         self._budget = budget
 
     def _grow_buffer(self) -> None:
@@ -619,7 +619,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
             self._has_large_buffer = True
             self._rest.gather(BODY_BLOCK_SIZE)
 
-    def _save(self) -> None:
+    def _flush_and_shrink(self) -> None:
         """Deliver the buffered bytes, and switch to a small buffer."""
         self._hand_over()
         if self._has_large_buffer and self._budget is not None:
@@ -636,7 +636,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def _end(self) -> None:
         """Finish the body. A new parser reads the next request, as the old one missed it."""
-        self._save()
+        self._flush_and_shrink()
         self._connection.on_message_complete()
         self._connection.parser = httptools.HttpRequestParser(self._connection)
         if not self._connection.transport.is_closing():
@@ -652,7 +652,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Deliver the buffered bytes. asyncio calls this when the connection has ended."""
-        self._save()
+        self._flush_and_shrink()
         self._connection.connection_lost(exc)
 
     def eof_received(self) -> None:
