@@ -599,7 +599,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self.last_read_at = self._connection.loop.time()
         self._rest.note(nbytes)
         if self._rest.is_due:
-            self._hand_over()
+            self._flush()
             if not self._rest.left:
                 self._end()
             elif not self._has_large_buffer:
@@ -621,13 +621,13 @@ class BodyProtocol(asyncio.BufferedProtocol):
 
     def _flush_and_shrink(self) -> None:
         """Deliver the buffered bytes, and switch to a small buffer."""
-        self._hand_over()
+        self._flush()
         if self._has_large_buffer and self._budget is not None:
             self._rest.gather(SMALL_BUFFER)
             self._budget.give(BUFFER_COST)
             self._has_large_buffer = False
 
-    def _hand_over(self) -> None:
+    def _flush(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
