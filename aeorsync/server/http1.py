@@ -601,7 +601,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         if self._rest.is_due:
             self._flush()
             if not self._rest.left:
-                self._end()
+                self._finish_body()
             elif not self._has_large_buffer:
                 self._grow_buffer()
         elif self._timer is None:
@@ -634,7 +634,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         if gathered := self._rest.take():
             self._connection.on_body(gathered)
 
-    def _end(self) -> None:
+    def _finish_body(self) -> None:
         """Finish the body. A new parser reads the next request, as the old one missed it."""
         self._flush_and_shrink()
         self._connection.on_message_complete()
