@@ -587,7 +587,7 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._timer: asyncio.TimerHandle | None = None
         # The event loop's time when the last byte arrived.
         self.last_read_at = connection.loop.time()
-        self._read_with(self)
+        self._switch_protocol(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """Return where to write the next bytes; never more than the body has."""
@@ -640,9 +640,9 @@ class BodyProtocol(asyncio.BufferedProtocol):
         self._connection.on_message_complete()
         self._connection.parser = httptools.HttpRequestParser(self._connection)
         if not self._connection.transport.is_closing():
-            self._read_with(self._connection)
+            self._switch_protocol(self._connection)
 
-    def _read_with(self, protocol: asyncio.BaseProtocol) -> None:
+    def _switch_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         transport, flow = self._connection.transport, self._connection.flow
         # uvloop applies a protocol change only when it resumes reading.
         transport.pause_reading()
