@@ -217,7 +217,7 @@ class Joiner:
         )
         node_id = (await remote.clock(0)).node_id
         terms = msgspec.structs.replace(terms, start_time=UNSET)
-        async with self._linked_ahead(address, terms, node_id):
+        async with self._provisional_peer_connection(address, terms, node_id):
             await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(join_request))
         # Use the address that works from here, whatever the node has advertised since.
         await self.member.add_peer(address, terms, node_id)
@@ -225,7 +225,7 @@ class Joiner:
         return JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
 
     @asynccontextmanager
-    async def _linked_ahead(
+    async def _provisional_peer_connection(
         self, address: str, terms: PeerTerms, node_id: int
     ) -> AsyncIterator[None]:
         """Store a peer connection's settings before the join, and roll back on a refusal.
