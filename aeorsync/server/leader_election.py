@@ -43,15 +43,15 @@ class LeaderElection:
         self._work = work
         self._restart = restart
         self._is_working = False
-        self._news: CommitListener | None = None
+        self._commit_listener: CommitListener | None = None
         self._lock = asyncio.Lock()
 
     async def check_lease(self) -> None:
         """Determine the leader, and start the work if this process is the leader."""
         async with self._lock:
             try:
-                if self._news is None:
-                    self._news = await bridge.run(self._store.news)
+                if self._commit_listener is None:
+                    self._commit_listener = await bridge.run(self._store.news)
                 address = await bridge.run(self._store.beat, self._url)
             except AeorError as error:
                 log.warning("the shared store does not respond", reason=error.message)
@@ -100,9 +100,9 @@ class LeaderElection:
         Event streams and peer connections need this. Each request catches up by itself.
         """
         while True:
-            if self._news is not None:
+            if self._commit_listener is not None:
                 with suppress(AeorError):
-                    await self._follow(self._news)
+                    await self._follow(self._commit_listener)
             await asyncio.sleep(_POLL_S)
             await self.check_lease()
 
@@ -125,6 +125,6 @@ class LeaderElection:
                 notified.clear()
                 await self._node.caretaker.catch_up()
         finally:
-            self._news = None
+            self._commit_listener = None
             loop.remove_reader(listener.fileno())
             listener.close()
