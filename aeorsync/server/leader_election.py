@@ -42,7 +42,7 @@ class LeaderElection:
         self._url = url
         self._work = work
         self._restart = restart
-        self._is_working = False
+        self._is_leader = False
         self._commit_listener: CommitListener | None = None
         self._lock = asyncio.Lock()
 
@@ -60,8 +60,8 @@ class LeaderElection:
             if self._store.has_lost:
                 log.warning("the database lost its last commits; this process is restarting")
                 self._restart()
-            elif address is None and not self._is_working:
-                self._is_working = True
+            elif address is None and not self._is_leader:
+                self._is_leader = True
                 log.info("this process is the leader")
                 lease_renewal = asyncio.create_task(self._keep_lease())
                 try:
@@ -72,7 +72,7 @@ class LeaderElection:
                 finally:
                     lease_renewal.cancel()
                     await asyncio.wait([lease_renewal])
-            elif address is not None and self._is_working:
+            elif address is not None and self._is_leader:
                 log.warning("another process has become the leader", url=address)
                 self._restart()
 
