@@ -40,7 +40,7 @@ class LeaderElection:
         self._node = node
         self._store = store
         self._url = url
-        self._work = work
+        self._start_leader_work = work
         self._restart = restart
         self._is_leader = False
         self._commit_listener: CommitListener | None = None
@@ -65,7 +65,7 @@ class LeaderElection:
                 log.info("this process is the leader")
                 lease_renewal = asyncio.create_task(self._keep_lease())
                 try:
-                    await self._work()
+                    await self._start_leader_work()
                 except Exception:
                     self._restart()  # otherwise it would keep the lease with partial work
                     raise
