@@ -63,7 +63,7 @@ class LeaderElection:
             elif address is None and not self._is_leader:
                 self._is_leader = True
                 log.info("this process is the leader")
-                lease_renewal = asyncio.create_task(self._keep_lease())
+                lease_renewal = asyncio.create_task(self._renew_lease_periodically())
                 try:
                     await self._start_leader_work()
                 except Exception:
@@ -76,7 +76,7 @@ class LeaderElection:
                 log.warning("another process has become the leader", url=address)
                 self._restart()
 
-    async def _keep_lease(self) -> None:
+    async def _renew_lease_periodically(self) -> None:
         """Renew the lease while the work is starting, which may wait for peers."""
         while True:
             await asyncio.sleep(BEAT_S)
