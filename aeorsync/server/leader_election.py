@@ -102,11 +102,11 @@ class LeaderElection:
         while True:
             if self._commit_listener is not None:
                 with suppress(AeorError):
-                    await self._follow(self._commit_listener)
+                    await self._follow_commits(self._commit_listener)
             await asyncio.sleep(_POLL_S)
             await self.check_lease()
 
-    async def _follow(self, listener: CommitListener) -> None:
+    async def _follow_commits(self, listener: CommitListener) -> None:
         """Follow the notifications until the connection is lost."""
         loop, notified = asyncio.get_running_loop(), asyncio.Event()
 
