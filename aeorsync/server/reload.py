@@ -37,7 +37,7 @@ class Reloader:
         self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)
         self._reread = reread
-        self._shown = tls_context
+        self._tls_context = tls_context
         self._authorities = _read(settings.cluster_ca)
         self._must_restart = False
 
@@ -82,8 +82,8 @@ class Reloader:
             load_trust(new.cluster_ca)
         if new.tls_cert is not None:
             new_context = _load_tls_context(new.tls_cert, new.tls_key)
-            if self._shown is not None:
-                _switch_certificate(self._shown, new_context)
+            if self._tls_context is not None:
+                _switch_certificate(self._tls_context, new_context)
         is_same = new == old and _read(new.cluster_ca) == self._authorities
         return None if is_same else new
 
