@@ -38,7 +38,7 @@ class Reloader:
         self._settings = replace(settings, merge=False)
         self._reread = reread
         self._tls_context = tls_context
-        self._authorities = _read(settings.cluster_ca)
+        self._cluster_ca_pem = _read(settings.cluster_ca)
         self._must_restart = False
 
     def restart(self) -> None:
@@ -84,7 +84,7 @@ class Reloader:
             new_context = _load_tls_context(new.tls_cert, new.tls_key)
             if self._tls_context is not None:
                 _switch_certificate(self._tls_context, new_context)
-        is_same = new == old and _read(new.cluster_ca) == self._authorities
+        is_same = new == old and _read(new.cluster_ca) == self._cluster_ca_pem
         return None if is_same else new
 
 
