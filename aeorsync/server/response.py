@@ -95,7 +95,7 @@ class Sender:
     ) -> None:
         self._cycle = cycle
         self._receive = receive
-        self._leave = close_after_request
+        self._close_after_request = close_after_request
         self._is_unframed = False
         self._fields: Iterable[tuple[bytes, bytes]] = ()
 
@@ -125,7 +125,7 @@ class Sender:
         if is_last and cycle.more_body and not cycle.keep_alive:
             cycle.keep_alive = True  # otherwise uvicorn would close immediately
             await cycle.send(message)
-            self._leave()
+            self._close_after_request()
         else:
             await cycle.send(message)
 
