@@ -344,7 +344,7 @@ class BoundedProtocol(HttpToolsProtocol):
         async def serve(scope: Any, *_: object) -> None:  # noqa: ANN401 - passed on
             sender.delay_continue()
             scope["extensions"] = {
-                socket_writer.EXTENSION: sender.outlets,
+                socket_writer.EXTENSION: sender.socket_writer,
                 long_body.EXTENSION: self._bind_memory_budget,
             }
             try:

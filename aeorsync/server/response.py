@@ -130,7 +130,7 @@ class Sender:
             await cycle.send(message)
 
     @asynccontextmanager
-    async def outlets(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
+    async def socket_writer(self, *, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
         """Implement `runtime.socket_writer.SocketWriterProvider`, if the length is known."""
         writer = await self._open_socket_writer(is_light=is_light)
         if writer is None:
