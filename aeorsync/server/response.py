@@ -146,7 +146,7 @@ class Sender:
 
     async def _open_socket_writer(self, *, is_light: bool) -> SocketWriter | None:
         transport = self._cycle.transport
-        if not self._may_lend(is_light=is_light):
+        if not self._may_write_from_thread(is_light=is_light):
             return None
         # With a limit of 0, draining waits until the buffer is completely empty.
         transport.set_write_buffer_limits(0)
@@ -155,12 +155,12 @@ class Sender:
         finally:
             if not transport.is_closing():  # the client may have left meanwhile
                 transport.set_write_buffer_limits()
-        if self._may_lend(is_light=is_light) and not transport.get_write_buffer_size():
+        if self._may_write_from_thread(is_light=is_light) and not transport.get_write_buffer_size():
             with suppress(OSError):
                 return SocketWriter(transport.get_extra_info("socket").fileno())
         return None
 
-    def _may_lend(self, *, is_light: bool) -> bool:
+    def _may_write_from_thread(self, *, is_light: bool) -> bool:
         cycle = self._cycle
         has_length = cycle.chunked_encoding is False and not self._is_unframed
         is_open = not (cycle.disconnected or cycle.transport.is_closing())
