@@ -352,7 +352,7 @@ class BoundedProtocol(HttpToolsProtocol):
             except BaseException as error:
                 if cycle.disconnected and isinstance(error, asyncio.CancelledError):
                     return  # the node is stopping; uvicorn would log an error
-                sender.break_off()
+                sender.abort_if_incomplete()
                 self.loop.call_soon(self._set_send_deadline)  # uvicorn closes
                 raise
 

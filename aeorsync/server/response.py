@@ -179,7 +179,7 @@ class Sender:
         if not (self._cycle.response_started or self._cycle.transport.is_closing()):
             self._cycle.transport.write(CONTINUE)
 
-    def break_off(self) -> None:
+    def abort_if_incomplete(self) -> None:
         """Reset the connection if the client could mistake a partial response for all of it."""
         if self._is_unframed and not self._cycle.response_complete:
             self._cycle.transport.abort()  # over TLS, closing signals a complete response
