@@ -111,7 +111,7 @@ class Sender:
         if message["type"] == "http.response.start":
             if cycle.more_body and message["status"] >= HTTPStatus.BAD_REQUEST:
                 await self._drop_body()
-            self._begin(message)
+            self._prepare_response_head(message)
         elif self._is_long_piece(message):
             await self._send_long(message["body"])
             return
@@ -198,7 +198,7 @@ class Sender:
                     if (await self._receive())["type"] == "http.disconnect":
                         return
 
-    def _begin(self, message: Any) -> None:  # noqa: ANN401
+    def _prepare_response_head(self, message: Any) -> None:  # noqa: ANN401
         cycle = self._cycle
         cycle.default_headers = [date_field()]
         self._fields = message.get("headers", ())
