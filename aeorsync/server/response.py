@@ -113,7 +113,7 @@ class Sender:
                 await self._drop_body()
             self._prepare_response_head(message)
         elif self._is_long_piece(message):
-            await self._send_long(message["body"])
+            await self._send_long_piece(message["body"])
             return
         elif self._is_unframed:
             # uvicorn writes an unchunked body only if it has an expected length.
@@ -226,7 +226,7 @@ class Sender:
             is_framed and message.get("more_body", False) and len(message["body"]) >= _LONG_PIECE
         )
 
-    async def _send_long(self, body: bytes) -> None:
+    async def _send_long_piece(self, body: bytes) -> None:
         cycle = self._cycle
         await self._drain()
         if not cycle.disconnected:
