@@ -110,7 +110,7 @@ class Sender:
         cycle = self._cycle
         if message["type"] == "http.response.start":
             if cycle.more_body and message["status"] >= HTTPStatus.BAD_REQUEST:
-                await self._drop_body()
+                await self._discard_request_body()
             self._prepare_response_head(message)
         elif self._is_long_piece(message):
             await self._send_long_piece(message["body"])
@@ -184,7 +184,7 @@ class Sender:
         if self._is_unframed and not self._cycle.response_complete:
             self._cycle.transport.abort()  # over TLS, closing signals a complete response
 
-    async def _drop_body(self) -> None:
+    async def _discard_request_body(self) -> None:
         """Read and discard the rest of the body, for at most `DRAIN_SECONDS`.
 
         A client that waits for ``100 Continue`` has not sent a body, and the error response tells
