@@ -34,7 +34,7 @@ class NodeTls:
         """
         self._settings = settings
         self._key = key
-        self._shown = context
+        self._context = context
         self._own: OwnCertificate | None = None
         # Host names by which callers reached the node. The next certificate includes them.
         self.called: set[str] = set()
@@ -43,7 +43,7 @@ class NodeTls:
     async def begin(self, roster: Roster, port: int, wall: WallClock) -> None:
         """Issue and install this node's certificate, if it manages its own."""
         self._roster = roster
-        if self._shown is None or not self._settings.tls:
+        if self._context is None or not self._settings.tls:
             return
         authority = await bridge.run(authority_of, self._key)
 
@@ -66,8 +66,8 @@ class NodeTls:
         Runs in the event loop, because a handshake between loading the certificate and the key
         would fail.
         """
-        if self._shown is not None:
-            self._shown.load_cert_chain(DataFolder(self._settings.data).certificate)
+        if self._context is not None:
+            self._context.load_cert_chain(DataFolder(self._settings.data).certificate)
         try:
             self._reject_revoked(serial)
         except RevokedError as error:
