@@ -35,7 +35,7 @@ class NodeTls:
         self._settings = settings
         self._key = key
         self._context = context
-        self._own: OwnCertificate | None = None
+        self._own_certificate: OwnCertificate | None = None
         # Host names by which callers reached the node. The next certificate includes them.
         self.called: set[str] = set()
         self._roster: Roster | None = None
@@ -55,10 +55,10 @@ class NodeTls:
         from aeorsync.server.certificate import OwnCertificate  # noqa: PLC0415
 
         file = DataFolder(self._settings.data).certificate
-        self._own = OwnCertificate(
+        self._own_certificate = OwnCertificate(
             file, authority, roster.node_id, called, wall, self._install_certificate
         )
-        await self._own.renew(await bridge.run(roster.revocations.until, roster.node_id))
+        await self._own_certificate.renew(await bridge.run(roster.revocations.until, roster.node_id))
 
     def _install_certificate(self, serial: int) -> None:
         """Present the stored certificate on all new connections.
@@ -82,8 +82,8 @@ class NodeTls:
 
     async def keep(self) -> None:
         """Renew the certificate of this node whenever that is due; runs until cancelled."""
-        if self._own is not None:
-            await self._own.renew_periodically()
+        if self._own_certificate is not None:
+            await self._own_certificate.renew_periodically()
 
     def trust(self) -> MemberTrust:
         """Return the trust policy for peer certificates, which is created on first use."""
