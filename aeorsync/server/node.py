@@ -282,7 +282,7 @@ async def _start(
     await bridge.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
     await Background(node, data, settings, srv, supervisor).begin(port, restart)
     gate.open(node)
-    supervisor.start("certificate", tls.keep)
+    supervisor.start("certificate", tls.renew_periodically)
     supervisor.start("link uses", partial(node.limits.link_tally.keep, node.note_link_use))
     supervisor.start("webdav reads", node.files.dav_reads.run)
     await stack.enter_async_context(ClusterPort(node, configured, settings).serving(cluster_listeners))

@@ -80,7 +80,7 @@ class NodeTls:
             return None
         return authority_of(self._key).fingerprint
 
-    async def keep(self) -> None:
+    async def renew_periodically(self) -> None:
         """Renew the certificate of this node whenever that is due; runs until cancelled."""
         if self._own_certificate is not None:
             await self._own_certificate.renew_periodically()
