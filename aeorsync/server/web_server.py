@@ -75,7 +75,7 @@ class WebServer:
         loop = asyncio.get_running_loop()
         with listener:
             while True:
-                await self._await_room()
+                await self._wait_for_handshake_slot()
                 try:
                     sock, _ = await loop.sock_accept(listener)
                 except OSError:  # too many open files, or the client has left
@@ -85,7 +85,7 @@ class WebServer:
                     self._handshakes[handshake] = loop.time()
                     handshake.add_done_callback(self._handshakes.pop)
 
-    async def _await_room(self) -> None:
+    async def _wait_for_handshake_slot(self) -> None:
         """Wait for a free handshake slot; the oldest is cancelled after `IDLE_SECONDS`."""
         while len(self._handshakes) >= max(
             max_connections() - len(self.state.connections), _SPARE_HANDSHAKES
