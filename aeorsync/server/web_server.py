@@ -81,7 +81,7 @@ class WebServer:
                 except OSError:  # too many open files, or the client has left
                     await asyncio.sleep(_POLL_SECONDS)
                 else:
-                    handshake = loop.create_task(self._shake_hands(sock))
+                    handshake = loop.create_task(self._perform_tls_handshake(sock))
                     self._handshakes[handshake] = loop.time()
                     handshake.add_done_callback(self._handshakes.pop)
 
@@ -95,7 +95,7 @@ class WebServer:
                 oldest.cancel()
             await asyncio.wait([oldest], timeout=_POLL_SECONDS)
 
-    async def _shake_hands(self, sock: socket.socket) -> None:
+    async def _perform_tls_handshake(self, sock: socket.socket) -> None:
         with contextlib.suppress(OSError):  # no TLS, untrusted certificate, or disconnect
             await asyncio.get_running_loop().connect_accepted_socket(
                 self._connect, sock, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
