@@ -54,7 +54,7 @@ class WebServer:
     def __init__(self, config: uvicorn.Config) -> None:
         self.config = config
         self.state = ServerState()
-        self._connect = partial(BoundedProtocol, config, self.state, {})
+        self._protocol_factory = partial(BoundedProtocol, config, self.state, {})
         self._closers: list[Callable[[], object]] = []
         self._handshakes: dict[asyncio.Task[None], float] = {}  # start times, oldest first
 
@@ -64,7 +64,7 @@ class WebServer:
         for listener in listeners:
             copy = listener.dup()
             if self.config.ssl is None:
-                server = await loop.create_server(self._connect, sock=copy, backlog=BACKLOG)
+                server = await loop.create_server(self._protocol_factory, sock=copy, backlog=BACKLOG)
                 self._closers.append(server.close)
             else:
                 copy.settimeout(0)
@@ -98,7 +98,7 @@ class WebServer:
     async def _perform_tls_handshake(self, sock: socket.socket) -> None:
         with contextlib.suppress(OSError):  # no TLS, untrusted certificate, or disconnect
             await asyncio.get_running_loop().connect_accepted_socket(
-                self._connect, sock, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
+                self._protocol_factory, sock, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
             )
 
     async def stop(self) -> None:
