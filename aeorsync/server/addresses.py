@@ -46,7 +46,7 @@ def with_ipv4_mapped(networks: Iterable[str]) -> list[str]:
     return found
 
 
-def names(settings: Settings, port: int) -> Iterator[str]:
+def own_host_names(settings: Settings, port: int) -> Iterator[str]:
     """Yield the names and addresses of this machine, the most commonly used first."""
     yield urlsplit(own_url(settings, port)).hostname or "localhost"
     if settings.host not in _UNSPECIFIC_HOSTS:

@@ -15,7 +15,7 @@ from aeorsync.remote.trust import MemberTrust, load_trust, system_trust
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
-from aeorsync.server.addresses import names
+from aeorsync.server.addresses import own_host_names
 from aeorsync.storage.data_folder import DataFolder
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class NodeTls:
         authority = await bridge.run(authority_of, self._key)
 
         def called() -> Iterator[str]:
-            yield from names(self._settings, port)
+            yield from own_host_names(self._settings, port)
             yield from tuple(self.called)
 
         # Imported late because it is slow to load, like the CA module.
