@@ -22,7 +22,7 @@ _RESOLVE_S: Final = 2.0
 _VIRTUAL_INTERFACES: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
 """Name prefixes of the host-only interfaces for containers and virtual machines."""
 log = get_logger(__name__)
-_UNSPECIFIC_HOSTS = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")  # noqa: S104
+_WILDCARD_AND_LOOPBACK_HOSTS = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")  # noqa: S104
 
 
 def own_url(settings: Settings, port: int) -> str:
@@ -31,7 +31,7 @@ def own_url(settings: Settings, port: int) -> str:
         return settings.advertise_url
     scheme = "https" if settings.has_tls else "http"
     host = settings.host
-    if host in _UNSPECIFIC_HOSTS:
+    if host in _WILDCARD_AND_LOOPBACK_HOSTS:
         host = _reachable_host(settings.join)
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
@@ -49,7 +49,7 @@ def with_ipv4_mapped(networks: Iterable[str]) -> list[str]:
 def own_host_names(settings: Settings, port: int) -> Iterator[str]:
     """Yield the names and addresses of this machine, the most commonly used first."""
     yield urlsplit(own_url(settings, port)).hostname or "localhost"
-    if settings.host not in _UNSPECIFIC_HOSTS:
+    if settings.host not in _WILDCARD_AND_LOOPBACK_HOSTS:
         yield settings.host
     host = socket.gethostname()
     yield from (host, "localhost")
@@ -136,7 +136,7 @@ def own_metadata(settings: Settings, port: int) -> NodeFacts:
 def advertised_url(settings: Settings, port: int) -> str:
     """Return the URL to advertise to peers, without a host if only the peer can know it."""
     url = own_url(settings, port)
-    if settings.advertise_url or settings.host not in _UNSPECIFIC_HOSTS:
+    if settings.advertise_url or settings.host not in _WILDCARD_AND_LOOPBACK_HOSTS:
         return url
     return f"{url.partition('://')[0]}://:{port}"
 
