@@ -18,7 +18,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_facts import NodeFacts
 
 _DEFAULT_PORT: Final = int(next(one.default for one in SETTINGS if one.name == "port"))
-_RESOLVE_S: Final = 2.0
+_RESOLVE_TIMEOUT_S: Final = 2.0
 _VIRTUAL_INTERFACES: Final = ("docker", "br-", "veth", "virbr", "cni", "podman", "lxc")
 """Name prefixes of the host-only interfaces for containers and virtual machines."""
 log = get_logger(__name__)
@@ -86,7 +86,7 @@ async def lan_host(settings: Settings) -> str:
         return settings.host
     name = f"{socket.gethostname().partition('.')[0]}.local"
     with contextlib.suppress(OSError, TimeoutError, UnicodeError):
-        async with asyncio.timeout(_RESOLVE_S):
+        async with asyncio.timeout(_RESOLVE_TIMEOUT_S):
             found = await asyncio.get_running_loop().getaddrinfo(name, None)
         if any(not ip_address(one[4][0]).is_loopback for one in found):
             return name
