@@ -110,7 +110,7 @@ def _lan_address() -> str | None:
     return next((str(one) for one in sorted(usable, key=lambda one: one.version)), None)
 
 
-def known_url(settings: Settings, port: int) -> str | None:
+def known_external_url(settings: Settings, port: int) -> str | None:
     """Return the URL at which other machines reach this node; None if it can only guess."""
     url = own_url(settings, port)
     is_guess = not settings.advertise_url and urlsplit(url).hostname == "localhost"
@@ -123,7 +123,7 @@ def own_metadata(settings: Settings, port: int) -> NodeFacts:
     The default name is the host name. Nodes on one host would share that name, so a node on a
     non-default port includes the port in its name.
     """
-    host, url = socket.gethostname(), known_url(settings, port)
+    host, url = socket.gethostname(), known_external_url(settings, port)
     return NodeFacts(
         name=settings.name or (host if port == _DEFAULT_PORT else f"{host}:{port}"),
         addresses=() if url is None else (url,),

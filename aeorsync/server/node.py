@@ -55,7 +55,7 @@ from aeorsync.runtime.resources import (
     release_memory,
     share_arenas,
 )
-from aeorsync.server.addresses import advertised_url, known_url, lan_host, own_metadata, own_url
+from aeorsync.server.addresses import advertised_url, known_external_url, lan_host, own_metadata, own_url
 from aeorsync.server.background import Background, open_search, srv_peers
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
@@ -265,7 +265,7 @@ async def _start(
         counters=counters,
         gc_interval=settings.gc_interval,
         formerly=await bridge.run(former_names, data.repository, data.key),
-        address=known_url(settings, port),
+        address=known_external_url(settings, port),
         nearby=partial(lan_host, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
