@@ -32,7 +32,7 @@ def own_url(settings: Settings, port: int) -> str:
     scheme = "https" if settings.has_tls else "http"
     host = settings.host
     if host in _WILDCARD_AND_LOOPBACK_HOSTS:
-        host = _reachable_host(settings.join)
+        host = _local_address_toward(settings.join)
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
 
@@ -141,7 +141,7 @@ def advertised_url(settings: Settings, port: int) -> str:
     return f"{url.partition('://')[0]}://:{port}"
 
 
-def _reachable_host(join_url: str | None) -> str:
+def _local_address_toward(join_url: str | None) -> str:
     """Return the local address that routes to ``join_url``; localhost if there is none."""
     if join_url is None:
         return "localhost"
