@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
 
 _WILDCARD_HOSTS: Final = {"0.0.0.0", "::"}  # noqa: S104
-_FIRST_KEYS_S: Final = 10
+_FIRST_API_KEYS_TIMEOUT_S: Final = 10
 
 OVERDUE: Final = "overdue"
 """The schedule id of a task that was started because garbage collection was overdue."""
@@ -178,7 +178,7 @@ async def carry_out_join(
         await bridge.run(folder.forget_grant)
         # The cluster's API keys arrive with the first entries; before that, no login works here.
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_FIRST_KEYS_S):
+            async with asyncio.timeout(_FIRST_API_KEYS_TIMEOUT_S):
                 while not await bridge.run(data.accounts.has_keys):
                     await anext(commits)
 
