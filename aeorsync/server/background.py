@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 _WILDCARD_HOSTS: Final = {"0.0.0.0", "::"}  # noqa: S104
 _FIRST_API_KEYS_TIMEOUT_S: Final = 10
 
-OVERDUE: Final = "overdue"
+GC_OVERDUE_SCHEDULE_ID: Final = "overdue"
 """The schedule id of a task that was started because garbage collection was overdue."""
 PRESSED: Final = "pressed"
 """The schedule id of a task that was started because the disk was full."""
@@ -222,7 +222,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(
                 node, now_ms
             ):
-                await _submit_task(node, "gc", {}, OVERDUE)
+                await _submit_task(node, "gc", {}, GC_OVERDUE_SCHEDULE_ID)
             last_check_ms = now_ms
 
     return loop
@@ -274,7 +274,7 @@ async def _is_overdue(node: Node, now_ms: int) -> bool:
     if not node.gc_interval:
         return False
     tasks = [task for task in node.tasks.all() if task.task_type == "gc"]
-    tried = [task.created_at for task in tasks if task.cron == OVERDUE]
+    tried = [task.created_at for task in tasks if task.cron == GC_OVERDUE_SCHEDULE_ID]
     if any(task.is_open for task in tasks) or (tried and 0 <= now_ms - tried[0] < _HOUR_MS):
         return False  # a collection is waiting or running, or one was tried within the last hour
     last_ms = await bridge.run(node.files.collector.last_ms)

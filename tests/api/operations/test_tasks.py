@@ -14,7 +14,7 @@ from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import OVERDUE, PRESSED, due_items, scheduler_loop
+from aeorsync.server.background import GC_OVERDUE_SCHEDULE_ID, PRESSED, due_items, scheduler_loop
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
@@ -229,7 +229,7 @@ async def test_overdue_task_runs_once_however_late(call: Browser, passing: Passi
 def test_garbage_waits_no_longer_than_the_interval(call: Browser, passing: Passing) -> None:
     for name in ("gc", "cleanup"):
         call.json("DELETE", f"/system/cron/{name}")
-    assert call.run(passing(601_000)) == call.run(passing(0)) == [OVERDUE]
+    assert call.run(passing(601_000)) == call.run(passing(0)) == [GC_OVERDUE_SCHEDULE_ID]
 
 
 async def test_low_disk_space_triggers_gc_with_increasing_backoff(
