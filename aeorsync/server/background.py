@@ -53,7 +53,7 @@ _FIRST_API_KEYS_TIMEOUT_S: Final = 10
 
 GC_OVERDUE_SCHEDULE_ID: Final = "overdue"
 """The schedule id of a task that was started because garbage collection was overdue."""
-PRESSED: Final = "pressed"
+GC_DISK_FULL_SCHEDULE_ID: Final = "pressed"
 """The schedule id of a task that was started because the disk was full."""
 SPARE: Final = "spare"
 """The schedule id of a task that was started because files belong on other nodes."""
@@ -199,7 +199,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
     async def loop() -> None:
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
-        disk_full = _GcTrigger(node, PRESSED, lambda: node.repository.store.room.is_pressed)
+        disk_full = _GcTrigger(node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.room.is_pressed)
         surplus = _GcTrigger(
             node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S
         )

@@ -14,7 +14,7 @@ from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import GC_OVERDUE_SCHEDULE_ID, PRESSED, due_items, scheduler_loop
+from aeorsync.server.background import GC_OVERDUE_SCHEDULE_ID, GC_DISK_FULL_SCHEDULE_ID, due_items, scheduler_loop
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
@@ -238,7 +238,7 @@ async def test_low_disk_space_triggers_gc_with_increasing_backoff(
     counts = []
     for _ in range(18):
         call.repository.store.room.is_pressed = True
-        counts.append((await passing(120_000)).count(PRESSED))
+        counts.append((await passing(120_000)).count(GC_DISK_FULL_SCHEDULE_ID))
     assert (counts[0], counts[-1]) in {(1, 3), (1, 4)}
 
 
