@@ -55,7 +55,7 @@ GC_OVERDUE_SCHEDULE_ID: Final = "overdue"
 """The schedule id of a task that was started because garbage collection was overdue."""
 GC_DISK_FULL_SCHEDULE_ID: Final = "pressed"
 """The schedule id of a task that was started because the disk was full."""
-SPARE: Final = "spare"
+GC_SURPLUS_SCHEDULE_ID: Final = "spare"
 """The schedule id of a task that was started because files belong on other nodes."""
 _HOUR_MS: Final = 3_600_000
 _INITIAL_GC_PAUSE_S: Final = 600.0
@@ -201,7 +201,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         began = last_trim = node.wall.monotonic()
         disk_full = _GcTrigger(node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.room.is_pressed)
         surplus = _GcTrigger(
-            node, SPARE, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S
+            node, GC_SURPLUS_SCHEDULE_ID, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S
         )
         while True:
             await bridge.run(node.repository.store.room.keep)
