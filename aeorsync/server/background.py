@@ -67,7 +67,7 @@ _STARTUP_GRACE_S: Final = 600
 """Seconds after startup during which no overdue collection starts, to save resources."""
 _POLL_S: Final = 10.0
 _CACHE_TRIM_S: Final = 120.0
-_KEYS_PAUSE_S: Final = 1.0
+_KEY_SCAN_PAUSE_S: Final = 1.0
 """Seconds between scans of newly written files for exposed keys."""
 
 log = get_logger(__name__)
@@ -313,7 +313,7 @@ def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
                 for path in sorted(paths - logged):
                     log.error("a key of this cluster is exposed in a stored file", path=path)
                 logged = paths
-                await asyncio.sleep(_KEYS_PAUSE_S)
+                await asyncio.sleep(_KEY_SCAN_PAUSE_S)
                 async for _ in commit_events:
                     break
                 else:
