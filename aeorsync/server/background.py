@@ -74,7 +74,7 @@ log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Background:
+class BackgroundServices:
     """The background work of a node."""
 
     node: Node

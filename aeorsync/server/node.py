@@ -56,7 +56,7 @@ from aeorsync.runtime.resources import (
     share_arenas,
 )
 from aeorsync.server.addresses import advertised_url, known_external_url, lan_host, own_metadata, own_url
-from aeorsync.server.background import Background, open_search, srv_peers
+from aeorsync.server.background import BackgroundServices, open_search, srv_peers
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
 from aeorsync.server.reload import Reloader, Reread
@@ -280,7 +280,7 @@ async def _start(
     stack.callback(gate.close)
     await tls.begin(member.roster, port, wall)
     await bridge.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
-    await Background(node, data, settings, srv, supervisor).begin(port, restart)
+    await BackgroundServices(node, data, settings, srv, supervisor).begin(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
     supervisor.start("link uses", partial(node.limits.link_tally.keep, node.note_link_use))
