@@ -104,7 +104,7 @@ class BackgroundServices:
     async def _start_leader_work(self) -> None:
         node, supervisor = self.node, self.supervisor
         await node.member.start()
-        await carry_out_join(DataFolder(self.settings.data), node.member, self.data, node.bus)
+        await complete_pending_join(DataFolder(self.settings.data), node.member, self.data, node.bus)
         await node.member.add_peers(self.settings.peers)
         await open_task_queue(node)
         node.member.keeper.on_change = partial(announce_placement, node)
@@ -157,7 +157,7 @@ def process_url(settings: Settings, port: int, client_address: str | None) -> st
     return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
 
-async def carry_out_join(
+async def complete_pending_join(
     folder: DataFolder, member: Member, data: Data, bus: Bus[Committed]
 ) -> None:
     """Connect to the node that admitted this node to its cluster, if a join is pending."""
