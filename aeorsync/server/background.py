@@ -183,7 +183,7 @@ async def complete_pending_join(
                     await anext(commits)
 
 
-def srv_peers(settings: Settings, member: Member) -> SrvPeers:
+def create_srv_discovery(settings: Settings, member: Member) -> SrvPeers:
     """Return the peer discovery through DNS SRV records."""
     scheme = "https" if settings.has_tls else "http"
     interval = settings.peers_srv_interval

@@ -56,7 +56,7 @@ from aeorsync.runtime.resources import (
     share_arenas,
 )
 from aeorsync.server.addresses import advertised_url, known_external_url, lan_host, own_metadata, own_url
-from aeorsync.server.background import BackgroundServices, open_search, srv_peers
+from aeorsync.server.background import BackgroundServices, open_search, create_srv_discovery
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import Data, open_data, peer_token
 from aeorsync.server.reload import Reloader, Reread
@@ -246,7 +246,7 @@ async def _start(
         role=RoleSettings(settings.replica_only, settings.reject_local_writes),
         terms=ConsistencySettings(settings.consistency, settings.ack_timeout),
     )
-    srv = srv_peers(settings, member)
+    srv = create_srv_discovery(settings, member)
     node = Node(
         repository=data.repository,
         tree=data.repository,
