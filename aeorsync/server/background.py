@@ -215,7 +215,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 node.files.sorted_folders.rest()
                 node.files.told.close_expired()
                 resources.release_memory()
-            for item in due_items(
+            for item in due_schedule_items(
                 node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval
             ):
                 await _submit_task(node, item.task_type, item.args, item.id)
@@ -257,7 +257,7 @@ class _GcTrigger:
             await _submit_task(self._node, "gc", {}, self._schedule_id)
 
 
-def due_items(
+def due_schedule_items(
     items: list[CronItem], after_ms: int, now_ms: int, gc_interval: int
 ) -> list[CronItem]:
     """Return the enabled items that became due after ``after_ms``, up to ``now_ms``."""

@@ -14,7 +14,7 @@ from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import GC_OVERDUE_SCHEDULE_ID, GC_DISK_FULL_SCHEDULE_ID, due_items, scheduler_loop
+from aeorsync.server.background import GC_OVERDUE_SCHEDULE_ID, GC_DISK_FULL_SCHEDULE_ID, due_schedule_items, scheduler_loop
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
@@ -256,6 +256,6 @@ def test_zero_gc_interval_disables_scheduled_gc() -> None:
         CronItem(id="c", task_type="cleanup", schedule="0 3 * * *"),
         CronItem(id="off", task_type="cleanup", schedule="0 3 * * *", enabled=False),
     ]
-    assert [item.id for item in due_items(items, 0, 24 * HOUR, 24)] == ["gc", "c"]
-    assert [item.id for item in due_items(items, 0, 24 * HOUR, 0)] == ["c"]
-    assert due_items(items, 5 * HOUR, 4 * HOUR, 24) == []
+    assert [item.id for item in due_schedule_items(items, 0, 24 * HOUR, 24)] == ["gc", "c"]
+    assert [item.id for item in due_schedule_items(items, 0, 24 * HOUR, 0)] == ["c"]
+    assert due_schedule_items(items, 5 * HOUR, 4 * HOUR, 24) == []
