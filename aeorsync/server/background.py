@@ -219,7 +219,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval
             ):
                 await _submit_task(node, item.task_type, item.args, item.id)
-            if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_overdue(
+            if node.wall.monotonic() - began > _STARTUP_GRACE_S and await _is_gc_overdue(
                 node, now_ms
             ):
                 await _submit_task(node, "gc", {}, GC_OVERDUE_SCHEDULE_ID)
@@ -270,7 +270,7 @@ def due_schedule_items(
     ]
 
 
-async def _is_overdue(node: Node, now_ms: int) -> bool:
+async def _is_gc_overdue(node: Node, now_ms: int) -> bool:
     if not node.gc_interval:
         return False
     tasks = [task for task in node.tasks.all() if task.task_type == "gc"]
