@@ -21,7 +21,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.disk.durable import write_once
 from aeorsync.runtime.log import get_logger
 
-CHECK_S: Final = 60.0
+RENEWAL_CHECK_INTERVAL_S: Final = 60.0
 """Seconds between checks of the clock and the machine's addresses."""
 
 log = get_logger(__name__)
@@ -69,7 +69,7 @@ class OwnCertificate:
     async def renew_periodically(self) -> None:
         """Renew the certificate whenever that is due; runs until cancelled."""
         while True:
-            await asyncio.sleep(CHECK_S)
+            await asyncio.sleep(RENEWAL_CHECK_INTERVAL_S)
             try:
                 await self.renew()
             except StartupError as error:
