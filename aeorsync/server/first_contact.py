@@ -23,7 +23,7 @@ class UnknownAuthorityError(StartupError):
         self.prompt = trust_prompt(address, fingerprint)
 
 
-async def dial_first(address: str, expected: str | None, dial: Dial) -> Dial:
+async def establish_join_trust(address: str, expected: str | None, dial: Dial) -> Dial:
     """Return a `Dial` that connects to the node to join and trusts only its CA.
 
     ``expected`` is the CA fingerprint, if the user supplied one. ``dial`` connects to nodes whose

@@ -58,7 +58,7 @@ from aeorsync.remote.trust import any_certificate
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.addresses import own_url
-from aeorsync.server.first_contact import UnknownAuthorityError, dial_first
+from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
 from aeorsync.server.open_data import Data, ask_to_join, join_existing
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
@@ -137,7 +137,7 @@ class Joiner:
         )
         dial = dialer(any_certificate)
         if request.verify_tls:
-            dial = await dial_first(address, known, self.dial)
+            dial = await establish_join_trust(address, known, self.dial)
         with as_startup_errors():
             token = await token_for(address, secret, dial)
         remote = dial(address, lambda: token)

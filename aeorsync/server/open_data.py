@@ -37,7 +37,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.server.addresses import own_url
-from aeorsync.server.first_contact import dial_first
+from aeorsync.server.first_contact import establish_join_trust
 from aeorsync.server.open_shared import open_shared
 from aeorsync.storage.data_folder import (
     DataFolder,
@@ -179,7 +179,7 @@ async def _prepare_join(settings: Settings, address: str, dial: Dial) -> tuple[S
     name, secret = settings.name or gethostname(), settings.join_token or ""
     token, known = await redeem_code(address, secret, settings.fingerprint, name)
     settings = msgspec.structs.replace(settings, join_token=token, fingerprint=known)
-    return settings, await dial_first(address, known, dial)
+    return settings, await establish_join_trust(address, known, dial)
 
 
 def _dial(settings: Settings) -> Dial:

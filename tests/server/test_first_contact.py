@@ -10,7 +10,7 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.server import first_contact
-from aeorsync.server.first_contact import UnknownAuthorityError, dial_first
+from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
 from tests.support.loops import run
 
 ADDRESS = "https://nas:6830"
@@ -32,16 +32,16 @@ def shown(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_unknown_ca_requires_user_confirmation() -> None:
     with pytest.raises(UnknownAuthorityError) as caught:
-        run(dial_first(ADDRESS, None, dial))
+        run(establish_join_trust(ADDRESS, None, dial))
     assert caught.value.fingerprint == fingerprint(SHOWN)
     assert caught.value.fingerprint in caught.value.prompt
 
 
 def test_only_the_ca_with_the_given_fingerprint_is_trusted() -> None:
     with pytest.raises(StartupError, match="nothing was sent"):
-        run(dial_first(ADDRESS, "0" * 64, dial))
-    assert run(dial_first(ADDRESS, fingerprint(SHOWN), dial)) is not dial
+        run(establish_join_trust(ADDRESS, "0" * 64, dial))
+    assert run(establish_join_trust(ADDRESS, fingerprint(SHOWN), dial)) is not dial
 
 
 def test_plain_http_needs_no_ca() -> None:
-    assert run(dial_first("http://nas:6830", None, dial)) is dial
+    assert run(establish_join_trust("http://nas:6830", None, dial)) is dial
