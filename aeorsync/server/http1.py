@@ -6,7 +6,7 @@
     head                   complete `HEAD_SECONDS` after its first byte, or after connecting
     body                   at most `BODY_SECONDS` from one byte to the next
     body after a response  complete within `UNWANTED_SECONDS`; then the connection closes
-    reading a response     at least `MIN_SENT` bytes in `SEND_SECONDS`, or the rest
+    reading a response     at least `MIN_SENT_BYTES` bytes in `SEND_SECONDS`, or the rest
 
 A client that exceeds a limit gets a JSON error, and the connection is closed. If a response is in
 progress, the client gets that whole response instead. If a body is truncated, the request handler
@@ -48,7 +48,7 @@ from aeorsync.wire.limits import KIB
 HEAD_SECONDS = 30.0
 BODY_SECONDS = 60.0
 SEND_SECONDS = 60.0
-MIN_SENT = 16 * limits.KIB
+MIN_SENT_BYTES = 16 * limits.KIB
 IDLE_SECONDS = 1.0
 """Minimum idle time before a connection is evicted, because a request may be in transit."""
 LINGER_SECONDS = 1.0
@@ -424,7 +424,7 @@ class BoundedProtocol(HttpToolsProtocol):
 
     def _on_send_deadline(self) -> None:
         self._send_timer = None
-        if self._send_progress()[0] - self._last_progress >= MIN_SENT:
+        if self._send_progress()[0] - self._last_progress >= MIN_SENT_BYTES:
             self._set_send_deadline()
         elif self._may_have_unsent_data():
             self.cut()
