@@ -5,7 +5,7 @@
     connections            at most `max_connections`; a new one replaces the longest idle one
     head                   complete `HEAD_SECONDS` after its first byte, or after connecting
     body                   at most `BODY_SECONDS` from one byte to the next
-    body after a response  complete within `UNWANTED_SECONDS`; then the connection closes
+    body after a response  complete within `DISCARD_BODY_SECONDS`; then the connection closes
     reading a response     at least `MIN_SENT_BYTES` bytes in `SEND_SECONDS`, or the rest
 
 A client that exceeds a limit gets a JSON error, and the connection is closed. If a response is in
@@ -53,7 +53,7 @@ IDLE_SECONDS = 1.0
 """Minimum idle time before a connection is evicted, because a request may be in transit."""
 LINGER_SECONDS = 1.0
 """Time for a client to read an error response before further data causes a reset."""
-UNWANTED_SECONDS = 300.0
+DISCARD_BODY_SECONDS = 300.0
 """Time to drain the rest of a body after the response, before the connection closes."""
 RESERVED_FILES = 160
 """File descriptors that are reserved for packs, the database and peers."""
@@ -446,7 +446,7 @@ class BoundedProtocol(HttpToolsProtocol):
             return  # a timer would keep the connection in memory
         if self._in_body:
             self._is_draining = not self._is_refused
-            self._linger(UNWANTED_SECONDS if self._is_draining else LINGER_SECONDS)
+            self._linger(DISCARD_BODY_SECONDS if self._is_draining else LINGER_SECONDS)
         else:
             self._close()
 

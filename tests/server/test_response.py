@@ -137,7 +137,7 @@ async def test_endless_rejected_body_is_disconnected(site: Site) -> None:
     site.app = REFUSING
     with (
         patch.object(response, "DRAIN_SECONDS", 0.01),
-        patch.object(http1, "UNWANTED_SECONDS", 0.2),
+        patch.object(http1, "DISCARD_BODY_SECONDS", 0.2),
     ):
         _, writer = await site.connect(b"PUT / HTTP/1.0\r\nContent-Length: 99999999999\r\n\r\n")
         with contextlib.suppress(ConnectionError):
