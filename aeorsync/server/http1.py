@@ -57,7 +57,7 @@ DISCARD_BODY_SECONDS = 300.0
 """Time to drain the rest of a body after the response, before the connection closes."""
 RESERVED_FILES = 160
 """File descriptors that are reserved for packs, the database and peers."""
-_MAX_REFUSED = 16
+_MAX_REFUSED_CONNECTIONS = 16
 """Number of connections over the limit that get an error response; the rest are aborted."""
 
 _DISCONNECT = {"type": "http.disconnect"}
@@ -151,7 +151,7 @@ class BoundedProtocol(HttpToolsProtocol):
         excess = len(self.connections) - max_connections()
         if excess > 0 and self._evict_idle():
             self._set_read_deadline()
-        elif excess > _MAX_REFUSED:
+        elif excess > _MAX_REFUSED_CONNECTIONS:
             self.transport.abort()
         elif excess > 0:
             self._refuse(_FULL)
