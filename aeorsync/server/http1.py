@@ -67,7 +67,7 @@ _HOST: Final = re.compile(
 )
 
 
-LONG_BODY: Final = 256 * KIB
+LONG_BODY_BYTES: Final = 256 * KIB
 """The minimum remaining body size in bytes for which a `BodyProtocol` is used."""
 SMALL_BUFFER: Final = 64 * KIB
 BUFFER_COST: Final = 2 * BODY_BLOCK_SIZE
@@ -241,7 +241,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._refuse(_TOO_LARGE)
             return
         self._set_read_deadline()
-        if self._body_left >= LONG_BODY and not self.transport.is_closing():
+        if self._body_left >= LONG_BODY_BYTES and not self.transport.is_closing():
             self._long_body = BodyProtocol(self, self._body_left)
             self._long_body.set_memory_budget(self._budget)
 

@@ -8,7 +8,7 @@ from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.server import half_close
-from aeorsync.server.http1 import LONG_BODY
+from aeorsync.server.http1 import LONG_BODY_BYTES
 from tests.server.site import GET, IN_ASYNCIO, Site, serving, statuses
 from tests.support.loops import until
 
@@ -18,7 +18,7 @@ REQUESTS = {
     "pipelined": (GET % 1 + GET % 2 + GET % 3, [200, 200, 200]),
     "HTTP/1.0": (b"GET / HTTP/1.0\r\n\r\n", [200]),
     "short body": (PUT % 3 + b"abc", [200]),
-    "long body": (PUT % (4 * LONG_BODY) + bytes(4 * LONG_BODY), [200]),
+    "long body": (PUT % (4 * LONG_BODY_BYTES) + bytes(4 * LONG_BODY_BYTES), [200]),
 }
 
 

@@ -14,7 +14,7 @@ from aeorsync.api.state.caller_limits import Budget
 from aeorsync.runtime.long_body import BODY_BLOCK_SIZE as MOST
 from aeorsync.runtime.long_body import EXTENSION
 from aeorsync.server import http1
-from aeorsync.server.http1 import LONG_BODY, RequestBody
+from aeorsync.server.http1 import LONG_BODY_BYTES, RequestBody
 from aeorsync.wire import limits
 from tests.server.site import GET, LAST, Site, refusal, statuses
 from tests.support.loops import until
@@ -158,7 +158,7 @@ async def test_idle_client_times_out(site: Site) -> None:
         GET % 1 + b"GET / HT": [200, 408],
         CHUNKED + b"1\r\na": [499],
         CHUNKED.replace(b"/body", b"/early"): [499],
-        HEAD % LONG_BODY + b"a": [499],
+        HEAD % LONG_BODY_BYTES + b"a": [499],
     }
     with patch.multiple(http1, HEAD_SECONDS=0.5, BODY_SECONDS=0.5):
         heard = await asyncio.gather(*map(site.hear, expected))
@@ -170,11 +170,11 @@ async def test_slow_client_may_trickle_a_body_but_not_a_head(site: Site) -> None
     with patch.multiple(http1, HEAD_SECONDS=1.0, BODY_SECONDS=1.0, LINGER_SECONDS=0.5):
         heard = await asyncio.gather(
             site.hear(CHUNKED, *[b"1\r\na\r\n"] * 60, b"0\r\n\r\n", b"junk\r\n", after=1),
-            site.hear(HEAD % LONG_BODY, *[b"a"] * 60, b"a" * (LONG_BODY - 60) + LAST),
+            site.hear(HEAD % LONG_BODY_BYTES, *[b"a"] * 60, b"a" * (LONG_BODY_BYTES - 60) + LAST),
             site.hear(b"GET / HTTP/1.1\r\n", *[b"X: a\r\n"] * 60),
         )
     assert heard == [[200, 400], [200, 200], [408]]
-    assert dict(site.seen) == {"/body": b"a" * 60, "/long": b"a" * LONG_BODY, "/last": b""}
+    assert dict(site.seen) == {"/body": b"a" * 60, "/long": b"a" * LONG_BODY_BYTES, "/last": b""}
 
 
 async def test_client_waiting_for_a_response_does_not_time_out(site: Site) -> None:
@@ -215,7 +215,7 @@ async def test_longest_idle_connection_is_closed_at_the_connection_limit(site: S
 
 # Long bodies of known length, which bypass the parser
 @pytest.mark.parametrize(
-    "size", [LONG_BODY - 1, LONG_BODY, LONG_BODY + 1, MOST + LONG_BODY, 5 * MOST + 7]
+    "size", [LONG_BODY_BYTES - 1, LONG_BODY_BYTES, LONG_BODY_BYTES + 1, MOST + LONG_BODY_BYTES, 5 * MOST + 7]
 )
 async def test_a_long_body_arrives_whole_and_the_next_request_is_read(
     site: Site, size: int
