@@ -90,7 +90,7 @@ _TOO_LARGE = Refusal(
     "HEAD_TOO_LARGE",
     f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_FIELDS} fields",
 )
-_FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
+_URL_FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
 _TOO_MANY = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
 _SLOW = Refusal(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
@@ -292,7 +292,7 @@ class BoundedProtocol(HttpToolsProtocol):
             raise _RefusedError(fault)
         if b"#" in self.url and DAV in self.url:
             # The parser drops the fragment, so a WebDAV DELETE could hit the parent folder.
-            raise _RefusedError(_FRAGMENT)
+            raise _RefusedError(_URL_FRAGMENT)
         if version == HTTP_1_0:
             self.expect_100_continue = False
         if len(self.pipeline) >= limits.MAX_WAITING:
