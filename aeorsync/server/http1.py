@@ -91,7 +91,7 @@ _TOO_LARGE = Refusal(
     f"the header exceeds {limits.MAX_HEAD} bytes or {limits.MAX_FIELDS} fields",
 )
 _URL_FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
-_TOO_MANY = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
+_PIPELINE_FULL = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
 _SLOW = Refusal(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
@@ -296,7 +296,7 @@ class BoundedProtocol(HttpToolsProtocol):
         if version == HTTP_1_0:
             self.expect_100_continue = False
         if len(self.pipeline) >= limits.MAX_WAITING:
-            raise _RefusedError(_TOO_MANY)
+            raise _RefusedError(_PIPELINE_FULL)
         if self.parser.should_upgrade():
             self._upgrade_framing = _find_framing_header(self.headers)
         self._body_left = _get_content_length(self.headers)
