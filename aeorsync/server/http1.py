@@ -92,7 +92,7 @@ _TOO_LARGE = Refusal(
 )
 _URL_FRAGMENT = Refusal(400, BadRequestError.code, "write # in a name as %23; nothing was changed")
 _PIPELINE_FULL = Refusal(429, "RATE_LIMITED", "too many pipelined requests on this connection")
-_SLOW = Refusal(
+_TIMED_OUT = Refusal(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
 _FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
@@ -471,7 +471,7 @@ class BoundedProtocol(HttpToolsProtocol):
             cycle.keep_alive = False
             if self._in_body:
                 self._truncated = cycle
-                cast("dict[str, object]", cycle.scope)[SILENT] = refusal is _SLOW
+                cast("dict[str, object]", cycle.scope)[SILENT] = refusal is _TIMED_OUT
                 cycle.message_event.set()
             return
         if not self._in_body:
@@ -513,12 +513,12 @@ class BoundedProtocol(HttpToolsProtocol):
         elif silent_at > self.loop.time():
             self._deadline = self.loop.call_at(silent_at, self._on_body_deadline)
         else:
-            self._refuse(_SLOW)
+            self._refuse(_TIMED_OUT)
 
     def _on_head_deadline(self) -> None:
         self._deadline = None
         if self._in_head:
-            self._refuse(_SLOW)
+            self._refuse(_TIMED_OUT)
         else:
             self._close()
 
