@@ -95,7 +95,7 @@ _PIPELINE_FULL = Refusal(429, "RATE_LIMITED", "too many pipelined requests on th
 _TIMED_OUT = Refusal(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
-_FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
+_SERVER_FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
 
 
 def max_connections() -> int:
@@ -154,7 +154,7 @@ class BoundedProtocol(HttpToolsProtocol):
         elif excess > _MAX_REFUSED_CONNECTIONS:
             self.transport.abort()
         elif excess > 0:
-            self._refuse(_FULL)
+            self._refuse(_SERVER_FULL)
         else:
             self._set_read_deadline()
 
