@@ -528,7 +528,7 @@ def _bad_request(text: str) -> Refusal:
 
 
 _NO_HOST: Final = _bad_request("the request has no Host field")
-_HOSTS: Final = _bad_request("the request has several Host fields")
+_MULTIPLE_HOSTS: Final = _bad_request("the request has several Host fields")
 _BAD_HOST: Final = _bad_request("the Host field is not a valid host or host:port")
 _CODED: Final = _bad_request("only the chunked transfer coding is supported")
 _OLD_CODED: Final = _bad_request(
@@ -548,7 +548,7 @@ def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal |
             if value.strip(b" \t").lower() != b"chunked":
                 return _CODED
     if len(hosts) > 1:
-        return _HOSTS
+        return _MULTIPLE_HOSTS
     if not hosts:
         return None if version == HTTP_1_0 else _NO_HOST
     return None if _HOST.match(hosts[0].strip(b" \t")) else _BAD_HOST
