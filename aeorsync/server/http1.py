@@ -530,7 +530,7 @@ def _bad_request(text: str) -> Refusal:
 _NO_HOST: Final = _bad_request("the request has no Host field")
 _MULTIPLE_HOSTS: Final = _bad_request("the request has several Host fields")
 _BAD_HOST: Final = _bad_request("the Host field is not a valid host or host:port")
-_CODED: Final = _bad_request("only the chunked transfer coding is supported")
+_UNSUPPORTED_CODING: Final = _bad_request("only the chunked transfer coding is supported")
 _OLD_CODED: Final = _bad_request(
     "HTTP/1.0 has no transfer codings; send Content-Length, or use HTTP/1.1"
 )
@@ -546,7 +546,7 @@ def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal |
             if version == HTTP_1_0:
                 return _OLD_CODED
             if value.strip(b" \t").lower() != b"chunked":
-                return _CODED
+                return _UNSUPPORTED_CODING
     if len(hosts) > 1:
         return _MULTIPLE_HOSTS
     if not hosts:
