@@ -531,7 +531,7 @@ _NO_HOST: Final = _bad_request("the request has no Host field")
 _MULTIPLE_HOSTS: Final = _bad_request("the request has several Host fields")
 _BAD_HOST: Final = _bad_request("the Host field is not a valid host or host:port")
 _UNSUPPORTED_CODING: Final = _bad_request("only the chunked transfer coding is supported")
-_OLD_CODED: Final = _bad_request(
+_CODING_IN_HTTP_1_0: Final = _bad_request(
     "HTTP/1.0 has no transfer codings; send Content-Length, or use HTTP/1.1"
 )
 
@@ -544,7 +544,7 @@ def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal |
             hosts.append(value)
         elif name == b"transfer-encoding":
             if version == HTTP_1_0:
-                return _OLD_CODED
+                return _CODING_IN_HTTP_1_0
             if value.strip(b" \t").lower() != b"chunked":
                 return _UNSUPPORTED_CODING
     if len(hosts) > 1:
