@@ -287,7 +287,7 @@ class BoundedProtocol(HttpToolsProtocol):
             self._in_head, self._in_body = False, True
             return
         version = self.parser.get_http_version()
-        fault = head_fault(version, self.headers)
+        fault = find_head_error(version, self.headers)
         if fault is not None:
             raise _RefusedError(fault)
         if b"#" in self.url and DAV in self.url:
@@ -536,7 +536,7 @@ _CODING_IN_HTTP_1_0: Final = _bad_request(
 )
 
 
-def head_fault(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:
+def find_head_error(version: str, fields: Iterable[tuple[bytes, bytes]]) -> Refusal | None:
     """Return why a head is rejected, or None if valid. Field names must be lowercase."""
     hosts = []
     for name, value in fields:
