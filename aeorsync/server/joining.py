@@ -63,7 +63,7 @@ from aeorsync.server.open_data import Data, ask_to_join, join_existing
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 
-_JOIN_TOKEN_S: Final = 60
+_JOIN_TOKEN_LIFETIME_S: Final = 60
 """Lifetime of the token with which the other node may join this cluster."""
 _RESTART_S: Final = 20
 _PAUSE_S: Final = 0.1
@@ -208,7 +208,7 @@ class Joiner:
         own_address = own_url(msgspec.structs.replace(self.settings, join=address), self.port)
         join_request = JoiningRequest(
             address=own_address,
-            key=tokens.mint(self.data.key, ROOT, issued=now, expires=now + _JOIN_TOKEN_S),
+            key=tokens.mint(self.data.key, ROOT, issued=now, expires=now + _JOIN_TOKEN_LIFETIME_S),
             merge=request.merge or is_host,
             verify_tls=request.verify_tls,
             fingerprint=authority_of(self.data.key).fingerprint if self.settings.tls else None,
