@@ -65,7 +65,7 @@ from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 
 _JOIN_TOKEN_LIFETIME_S: Final = 60
 """Lifetime of the token with which the other node may join this cluster."""
-_RESTART_S: Final = 20
+_RESTART_TIMEOUT_S: Final = 20
 _PAUSE_S: Final = 0.1
 
 
@@ -263,7 +263,7 @@ def _terms(request: JoiningRequest) -> PeerTerms:
 async def _wait_until_ready(remote: PeerClient) -> None:
     """Wait for a restarting node, with a timeout: it is already a member."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(_RESTART_S):
+        async with asyncio.timeout(_RESTART_TIMEOUT_S):
             while True:
                 with suppress(AeorError):
                     await remote.connection.call("GET", "/system/ready")
