@@ -66,7 +66,7 @@ from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 _JOIN_TOKEN_LIFETIME_S: Final = 60
 """Lifetime of the token with which the other node may join this cluster."""
 _RESTART_TIMEOUT_S: Final = 20
-_PAUSE_S: Final = 0.1
+_READY_POLL_S: Final = 0.1
 
 
 class _RemoteMember(msgspec.Struct, frozen=True):
@@ -268,7 +268,7 @@ async def _wait_until_ready(remote: PeerClient) -> None:
                 with suppress(AeorError):
                     await remote.connection.call("GET", "/system/ready")
                     return
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.sleep(_READY_POLL_S)
 
 
 async def _is_standalone(remote: PeerClient) -> bool:
