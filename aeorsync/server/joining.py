@@ -170,7 +170,7 @@ class Joiner:
                 "signing key of the other cluster there, and start the node with --join; "
                 "nothing was changed"
             )
-        address, terms, key = remote.connection.address, _terms(request), self.data.key
+        address, terms, key = remote.connection.address, _requested_peer_settings(request), self.data.key
         ask = partial(ask_to_join, join_settings, self.gate, self.member.node_id, self.port, dial)
         folder, repository = self.folder, self.data.repository
         granted = await join_existing(join_settings, folder, repository, None, dial, ask)
@@ -204,7 +204,7 @@ class Joiner:
             WouldMergeError: The node has its own files, and no user agreed to merge them.
         """
         now = SystemClock().now_ms() // 1000
-        address, terms = remote.connection.address, _terms(request)
+        address, terms = remote.connection.address, _requested_peer_settings(request)
         own_address = own_url(msgspec.structs.replace(self.settings, join=address), self.port)
         join_request = JoiningRequest(
             address=own_address,
@@ -255,7 +255,7 @@ class Joiner:
             raise
 
 
-def _terms(request: JoiningRequest) -> PeerTerms:
+def _requested_peer_settings(request: JoiningRequest) -> PeerTerms:
     """Return the peer connection settings in a request."""
     return PeerTerms(**{name: getattr(request, name) for name in PeerTerms.__struct_fields__})
 
