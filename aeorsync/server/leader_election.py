@@ -20,7 +20,7 @@ from aeorsync.storage.shared.processes import BEAT_S, CommitListener
 from aeorsync.storage.shared.store import SharedStore
 
 _POLL_S: Final = 1.0
-_PAUSE_S: Final = 0.5
+_MIN_LEASE_CHECK_PAUSE_S: Final = 0.5
 
 log = get_logger(__name__)
 
@@ -92,7 +92,7 @@ class LeaderElection:
                     await leader_unresponsive.wait()
             leader_unresponsive.clear()
             await self.check_lease()
-            await asyncio.sleep(_PAUSE_S)
+            await asyncio.sleep(_MIN_LEASE_CHECK_PAUSE_S)
 
     async def follow_other_processes(self) -> None:
         """Follow the commits of other processes as they happen.
