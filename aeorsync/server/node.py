@@ -72,7 +72,7 @@ log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Ready:
+class ReadyInfo:
     """The details that a node announces when it becomes ready."""
 
     version: str
@@ -92,7 +92,7 @@ class Ready:
 
 
 def run(
-    settings: Settings, announce: Callable[[Ready], None], reread: Reread | None = None
+    settings: Settings, announce: Callable[[ReadyInfo], None], reread: Reread | None = None
 ) -> int:
     """Run a node until it is told to stop, and return the exit code.
 
@@ -110,7 +110,7 @@ def run(
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(listener) for listener in listen(settings)]
 
-            def serve(chosen: Settings, on_ready: Callable[[Ready], None]) -> Settings | None:
+            def serve(chosen: Settings, on_ready: Callable[[ReadyInfo], None]) -> Settings | None:
                 try:
                     return uvloop.run(
                         _serve(chosen, listeners, on_ready, reread or (lambda: settings))
@@ -126,16 +126,16 @@ def run(
 
 def _serve_with_restarts(
     settings: Settings,
-    serve: Callable[[Settings, Callable[[Ready], None]], Settings | None],
-    announce: Callable[[Ready], None],
+    serve: Callable[[Settings, Callable[[ReadyInfo], None]], Settings | None],
+    announce: Callable[[ReadyInfo], None],
 ) -> None:
     """Run the node until it is told to stop, and restart it when its settings change.
 
     If the node cannot start with the new settings, it is started with the previous ones.
     """
-    started: list[Ready] = []
+    started: list[ReadyInfo] = []
 
-    def on_ready(ready: Ready) -> None:
+    def on_ready(ready: ReadyInfo) -> None:
         started.append(ready)
         if ready.root_key:  # the rest was announced at the first start
             announce(ready)
@@ -159,7 +159,7 @@ def _serve_with_restarts(
 async def _serve(
     settings: Settings,
     listeners: Sequence[socket.socket],
-    announce: Callable[[Ready], None],
+    announce: Callable[[ReadyInfo], None],
     reread: Reread,
 ) -> Settings | None:
     """Run a node until it is told to stop; returns the new settings if it is to restart."""
@@ -209,7 +209,7 @@ async def _start(
     port: int,
     web: WebServer,
     restart: Callable[[], None],
-) -> Ready:
+) -> ReadyInfo:
     """Open the data folder and start the node; ``stack`` stops the node and closes the folder."""
     cluster_listeners = stack.enter_context(listen_on_cluster_port(settings))
     wall, folder = SystemClock(), DataFolder(settings.data)
@@ -287,7 +287,7 @@ async def _start(
     supervisor.start("webdav reads", node.files.dav_reads.run)
     await stack.enter_async_context(ClusterPort(node, configured, settings).serving(cluster_listeners))
     url = own_url(settings, port)
-    return Ready(
+    return ReadyInfo(
         version=__version__,
         url=url,
         host=settings.host,

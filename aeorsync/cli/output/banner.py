@@ -33,13 +33,13 @@ from aeorsync.config.settings import Exit, is_journaled, is_loopback
 from aeorsync.errors import StartupError
 from aeorsync.runtime.disk.durable import write_once
 from aeorsync.runtime.log import get_logger
-from aeorsync.server.node import Ready
+from aeorsync.server.node import ReadyInfo
 from aeorsync.storage.data_folder import DataFolder
 
 log = get_logger(__name__)
 
 
-def show(ready: Ready, *, as_json: bool) -> None:
+def show(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     kept = None
@@ -100,7 +100,7 @@ def _is_synced() -> bool:
     return False
 
 
-def _keep_key(ready: Ready) -> Path:
+def _keep_key(ready: ReadyInfo) -> Path:
     """Write a new root key into the data folder, where only its owner can read it."""
     path = DataFolder(ready.data).root_key
     try:
@@ -114,7 +114,7 @@ def _keep_key(ready: Ready) -> Path:
     return path
 
 
-def _banner_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
+def _banner_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
     """Yield lines of at most 80 columns; only the key may be longer, to be copied in one piece."""
     yield Text.assemble(
         ("aeorsync", "bold green"), f" {ready.version} is ready on ", (ready.url, "bold")
@@ -140,12 +140,12 @@ def _banner_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
         yield from _first_steps(ready, kept)
 
 
-def _has_link(ready: Ready) -> bool:
+def _has_link(ready: ReadyInfo) -> bool:
     """Whether the address of the console signs in."""
     return "#" in (ready.console or "")
 
 
-def _sign_in_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
+def _sign_in_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
     if _has_link(ready):
         text = f"Open this single-use sign-in link in a browser within {LIFE_S // 60} minutes:"
         yield from (Text(), Text(text, "bold"), Text())
@@ -160,7 +160,7 @@ def _sign_in_lines(ready: Ready, kept: Path | None) -> Iterator[Text]:
         yield Text(f"The root key is in {kept}. {advice}")
 
 
-def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
+def _first_steps(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
     program = _program_name()
     yield Text("To sync a folder, run in another terminal:")
     login = f"  {program} login {ready.url}"
@@ -184,7 +184,7 @@ def _first_steps(ready: Ready, kept: Path | None) -> Iterator[Text]:
         yield Text(f"  {program} start -D {data} -p {port}{tls} --join {ready.url}")
 
 
-def _with_curl(ready: Ready) -> Iterator[Text]:
+def _with_curl(ready: ReadyInfo) -> Iterator[Text]:
     yield Text("Or use curl:")
     if not ready.is_open:
         yield Text("  KEY=...      # the root key")

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.cli.output import banner
 from aeorsync.core.own_files import has_printed_root_key
 from aeorsync.folder.disk import identity
-from aeorsync.server.node import Ready
+from aeorsync.server.node import ReadyInfo
 
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 
@@ -17,7 +17,7 @@ KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 def shown(capsys: pytest.CaptureFixture[str], host: str, url: str, **facts: Any) -> str:
     usual = {"version": "1", "data": Path("/data"), "node_id": 1, "root_key": KEY, "joined": None}
     usual |= {"shares_keys": True, "is_open": False}
-    banner.show(Ready(url=url, host=host, **usual | facts), as_json=False)
+    banner.show(ReadyInfo(url=url, host=host, **usual | facts), as_json=False)
     return capsys.readouterr().out
 
 
@@ -67,7 +67,7 @@ def test_output_to_a_file_in_a_synced_folder_has_only_the_path_of_the_root_key(
     if is_synced:
         (tmp_path / "docs" / identity.FILE).write_text("0" * 32)
     facts = {"version": "1", "data": tmp_path, "node_id": 1, "root_key": KEY, "joined": None}
-    ready = Ready(url="http://a:1", host="127.0.0.1", shares_keys=True, is_open=False, **facts)
+    ready = ReadyInfo(url="http://a:1", host="127.0.0.1", shares_keys=True, is_open=False, **facts)
     before = os.dup(1)
     try:
         with (tmp_path / "docs/sub/nohup.out").open("w") as output:
