@@ -181,7 +181,7 @@ async def _serve(
         announce(ready)
         await bridge.run(DataFolder(ready.data).forget_unshown)
         log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id)
-        next_settings = await _until_stopped(stop, reloader)
+        next_settings = await _wait_for_stop_or_restart(stop, reloader)
         log.info("stopping", data=str(ready.data))
     log.info("stopped")
     if (
@@ -192,7 +192,7 @@ async def _serve(
     return None if stop.is_set() else next_settings
 
 
-async def _until_stopped(stop: asyncio.Event, reloader: Reloader) -> Settings | None:
+async def _wait_for_stop_or_restart(stop: asyncio.Event, reloader: Reloader) -> Settings | None:
     """Wait until the node is told to stop; returns the new settings if it is to restart."""
     stopped = asyncio.create_task(stop.wait())
     change = asyncio.create_task(reloader.next_settings())
