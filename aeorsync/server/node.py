@@ -218,7 +218,7 @@ async def _start(
     configured, settings = settings, await bridge.run(with_changes, settings, data.repository)
     bus, counters = _register_commit_listeners(data)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
-    aeordb_book = await bridge.run(_open_book, folder)
+    aeordb_book = await bridge.run(_open_aeordb_peer_book, folder)
     stack.push_async_callback(bridge.run, aeordb_book.close)
     sync_stats = await _open_stats(folder, data, bus)
     stack.push_async_callback(bridge.run, sync_stats.history.close)
@@ -336,7 +336,7 @@ async def _open_stats(folder: DataFolder, data: Data, bus: Bus[Committed]) -> Sy
     return sync_stats
 
 
-def _open_book(folder: DataFolder) -> AeordbPeerBook:
+def _open_aeordb_peer_book(folder: DataFolder) -> AeordbPeerBook:
     try:
         return AeordbPeerBook(folder.path / FILE_NAME)
     except AeorError as error:
