@@ -37,7 +37,7 @@ from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
 from aeorsync.search import database
 from aeorsync.search.search import Search
-from aeorsync.server.open_data import Data
+from aeorsync.server.open_data import OpenedData
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.maintenance.purging import PurgeWorker
@@ -78,7 +78,7 @@ class BackgroundServices:
     """The background work of a node."""
 
     node: Node
-    data: Data
+    data: OpenedData
     settings: Settings
     srv: SrvPeers
     supervisor: Supervisor
@@ -129,7 +129,7 @@ class BackgroundServices:
 
 
 def open_search(
-    settings: Settings, data: Data, bus: Bus[Committed], wall: WallClock
+    settings: Settings, data: OpenedData, bus: Bus[Committed], wall: WallClock
 ) -> Search | None:
     """Return the search of a node; if it is switched off, remove the index and return None."""
     if settings.search:
@@ -158,7 +158,7 @@ def process_url(settings: Settings, port: int, client_address: str | None) -> st
 
 
 async def complete_pending_join(
-    folder: DataFolder, member: Member, data: Data, bus: Bus[Committed]
+    folder: DataFolder, member: Member, data: OpenedData, bus: Bus[Committed]
 ) -> None:
     """Connect to the node that admitted this node to its cluster, if a join is pending."""
     granted = await bridge.run(folder.granted)

@@ -59,7 +59,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
-from aeorsync.server.open_data import Data, ask_to_join, join_existing
+from aeorsync.server.open_data import OpenedData, ask_to_join, join_existing
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 
@@ -89,7 +89,7 @@ class Joiner:
 
     settings: Settings
     folder: DataFolder
-    data: Data
+    data: OpenedData
     member: Member
     gate: StartupGate
     port: int

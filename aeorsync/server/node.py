@@ -58,7 +58,7 @@ from aeorsync.runtime.resources import (
 from aeorsync.server.addresses import advertised_url, known_external_url, lan_host, own_metadata, own_url
 from aeorsync.server.background import BackgroundServices, open_search, create_srv_discovery
 from aeorsync.server.joining import Joiner
-from aeorsync.server.open_data import Data, open_data, peer_token
+from aeorsync.server.open_data import OpenedData, open_data, peer_token
 from aeorsync.server.reload import Reloader, Reread
 from aeorsync.server.tls import NodeTls
 from aeorsync.server.web_server import WebServer, listen, listen_on_cluster_port, make_server
@@ -317,7 +317,7 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
     await node.files.dav_reads.flush()
 
 
-def _register_commit_listeners(data: Data) -> tuple[Bus[Committed], Counters]:
+def _register_commit_listeners(data: OpenedData) -> tuple[Bus[Committed], Counters]:
     """Register and return the commit listeners: the event bus and the counters."""
     bus: Bus[Committed] = Bus()
     data.repository.listen(bus.publish_threadsafe)
@@ -326,7 +326,7 @@ def _register_commit_listeners(data: Data) -> tuple[Bus[Committed], Counters]:
     return bus, counters
 
 
-async def _open_stats(folder: DataFolder, data: Data, bus: Bus[Committed]) -> SyncStats:
+async def _open_stats(folder: DataFolder, data: OpenedData, bus: Bus[Committed]) -> SyncStats:
     """Return the statistics of all cycles, with those of earlier runs."""
     wall = SystemClock()
     history = await bridge.run(SyncHistory, folder.path / "ledger.sqlite3", wall.now_ms())

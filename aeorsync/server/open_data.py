@@ -66,7 +66,7 @@ PEER_TOKEN_SECONDS: Final = 300
 
 
 @dataclass(frozen=True, slots=True)
-class Data:
+class OpenedData:
     """The opened data folder."""
 
     repository: Repository
@@ -100,7 +100,7 @@ class IdentityKeys:
         return key
 
 
-async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> Data:
+async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> OpenedData:
     """Open the configured data and load its keys.
 
     Raises:
@@ -279,7 +279,7 @@ def identity_keys(settings: Settings, repository: Repository | None) -> Identity
 
 def _load_keys(
     settings: Settings, folder: DataFolder, repository: Repository, keys: IdentityKeys | None
-) -> Data:
+) -> OpenedData:
     granted = folder.granted()
     joined = None if granted is None else granted.address
     shares_keys = keys is None and not (granted and granted.is_foreign)
@@ -294,7 +294,7 @@ def _load_keys(
             folder.save_unshown_key(keys.new_root_key)
         key = keys.begin(repository)
         accounts = Accounts(repository, (keys.identity.root_key,))
-        return Data(
+        return OpenedData(
             repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys
         )
     key = load_or_create_key(folder, repository)
@@ -307,7 +307,7 @@ def _load_keys(
         text, record = new_root_key(SystemClock().now_ms())
         folder.save_unshown_key(text)
         accounts.save(record).result()
-    return Data(
+    return OpenedData(
         repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys
     )
 

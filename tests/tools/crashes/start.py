@@ -22,7 +22,7 @@ from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server import open_data as opening
-from aeorsync.server.open_data import Data, fingerprint
+from aeorsync.server.open_data import OpenedData, fingerprint
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoinReply
 from tests.support.loops import run
@@ -107,13 +107,13 @@ class StartStory:
         kept = {"lock", "opened", "packs", "meta.sqlite3", "meta.sqlite3-shm", "meta.sqlite3-wal"}
         assert {name for name in names if not name.endswith(".tmp")} <= {*kept, "signing.key"}
 
-    def _require_root(self, data: Data, root: str | None) -> None:
+    def _require_root(self, data: OpenedData, root: str | None) -> None:
         if root is not None:
             record = data.accounts.find(root)
             assert record is not None
             assert record.usable(SystemClock().now_ms())
 
-    def _open(self, base: Path) -> Data:
+    def _open(self, base: Path) -> OpenedData:
         settings = Settings(
             data=base / "data",
             auth=AuthMode.FILE if self.has_file else AuthMode.SELF,
@@ -137,7 +137,7 @@ class StartStory:
         with patch.object(opening, "dial", _dial):
             return run(opening.open_data(settings, folder, StartupGate(SystemClock()), 1))
 
-    def _finish(self, data: Data, base: Path) -> None:
+    def _finish(self, data: OpenedData, base: Path) -> None:
         """Carry out a join that was granted, and forget the shown key, as the server does."""
         folder = DataFolder(base / "data")
         granted = folder.granted()
@@ -146,7 +146,7 @@ class StartStory:
             folder.forget_grant()
         folder.forget_unshown()
 
-    def _told(self, data: Data, root: str | None, base: Path) -> Told:
+    def _told(self, data: OpenedData, root: str | None, base: Path) -> Told:
         is_joined = data.repository.note("joined", _MEMBER) == fingerprint(data.key)
         is_done = DataFolder(base / "data").granted() is None
         return Told(data.repository.head.node, data.key.to_text(), root, is_joined and is_done)
