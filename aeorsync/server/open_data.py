@@ -134,7 +134,7 @@ async def _open_folder(
     settings: Settings, folder: DataFolder, gate: StartupGate, port: int
 ) -> tuple[Repository, IdentityKeys | None]:
     """Open the data folder, and join a cluster first if the settings say so."""
-    dial = _dial(settings)
+    dial = _initial_dialer(settings)
     if folder.is_new:
         keys = await bridge.run(identity_keys, settings, None)
         node_id = new_node_id()
@@ -182,7 +182,7 @@ async def _prepare_join(settings: Settings, address: str, dial: Dial) -> tuple[S
     return settings, await establish_join_trust(address, known, dial)
 
 
-def _dial(settings: Settings) -> Dial:
+def _initial_dialer(settings: Settings) -> Dial:
     """Return the `Dial` to use before this node knows its cluster's CA."""
     if settings.cluster_ca is None:
         return dial
