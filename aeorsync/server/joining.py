@@ -59,7 +59,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
-from aeorsync.server.open_data import OpenedData, ask_to_join, join_existing
+from aeorsync.server.open_data import OpenedData, request_admission, join_existing
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 
@@ -171,7 +171,7 @@ class Joiner:
                 "nothing was changed"
             )
         address, terms, key = remote.connection.address, _requested_peer_settings(request), self.data.key
-        ask = partial(ask_to_join, join_settings, self.gate, self.member.node_id, self.port, dial)
+        ask = partial(request_admission, join_settings, self.gate, self.member.node_id, self.port, dial)
         folder, repository = self.folder, self.data.repository
         granted = await join_existing(join_settings, folder, repository, None, dial, ask)
         if isinstance(terms.direction, str):

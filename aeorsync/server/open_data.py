@@ -140,7 +140,7 @@ async def _open_folder(
         node_id = new_node_id()
         if settings.join:
             settings, dial = await _prepare_join(settings, settings.join, dial)
-        granted = await ask_to_join(settings, gate, node_id, port, dial)
+        granted = await request_admission(settings, gate, node_id, port, dial)
         existed = folder.path.exists()
         folder.make()
         try:
@@ -160,7 +160,7 @@ async def _open_folder(
             keys = await bridge.run(identity_keys, settings, repository)
             if settings.join and not _has_joined(folder, repository, settings.join):
                 settings, dial = await _prepare_join(settings, settings.join, dial)
-            request_join = partial(ask_to_join, settings, gate, repository.head.node, port, dial)
+            request_join = partial(request_admission, settings, gate, repository.head.node, port, dial)
             identity = None if keys is None else keys.identity
             granted = await join_existing(settings, folder, repository, identity, dial, request_join)
         except BaseException:
@@ -220,7 +220,7 @@ async def join_existing(
     return granted
 
 
-async def ask_to_join(
+async def request_admission(
     settings: Settings, gate: StartupGate, node_id: int, port: int, dial: Dial
 ) -> GrantedJoin | None:
     """Request admission from the configured node. Return None if no join is configured."""
