@@ -208,7 +208,7 @@ async def join_existing(
     if not settings.join or _has_joined(folder, repository, settings.join):
         return None
     if not settings.merge and settings.join_token is not None:
-        key = _present_key(folder, identity)
+        key = _current_signing_key(folder, identity)
         names = [] if key is None else [key.fingerprint, *former_names(repository, key)]
         own_token = None if key is None else partial(peer_token, key, SystemClock())
         await require_consent(repository, names, settings.join, settings.join_token, own_token, dial)
@@ -248,7 +248,7 @@ def _has_joined(folder: DataFolder, repository: Repository, address: str) -> boo
     return JOINED.at(address).read(repository) == fingerprint(folder.kept_key())
 
 
-def _present_key(folder: DataFolder, identity: Identity | None) -> SigningKey | None:
+def _current_signing_key(folder: DataFolder, identity: Identity | None) -> SigningKey | None:
     """Return the signing key that this node has used so far; None if it never finished a start."""
     if identity is not None:
         return SigningKey.from_text(identity.signing_key)
