@@ -124,7 +124,7 @@ def _open_shared(
     """Open the data that several processes share, and the identity file of this machine."""
     repository = open_shared(settings, folder, location)
     try:
-        return repository, identity_keys(settings, repository)
+        return repository, load_or_create_identity(settings, repository)
     except BaseException:
         repository.close()
         raise
@@ -136,7 +136,7 @@ async def _open_folder(
     """Open the data folder, and join a cluster first if the settings say so."""
     dial = _initial_dialer(settings)
     if folder.is_new:
-        keys = await bridge.run(identity_keys, settings, None)
+        keys = await bridge.run(load_or_create_identity, settings, None)
         node_id = new_node_id()
         if settings.join:
             settings, dial = await _prepare_join(settings, settings.join, dial)
@@ -157,7 +157,7 @@ async def _open_folder(
             open_repository, folder, new_node_id(), settings.keep_versions
         )
         try:
-            keys = await bridge.run(identity_keys, settings, repository)
+            keys = await bridge.run(load_or_create_identity, settings, repository)
             if settings.join and not _has_joined(folder, repository, settings.join):
                 settings, dial = await _prepare_join(settings, settings.join, dial)
             request_join = partial(request_admission, settings, gate, repository.head.node, port, dial)
@@ -258,7 +258,7 @@ def _current_signing_key(folder: DataFolder, identity: Identity | None) -> Signi
 # Keys
 
 
-def identity_keys(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
+def load_or_create_identity(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
     """Return the keys in the configured identity file, or None if none is configured.
 
     ``repository`` is None if the node has no data yet.

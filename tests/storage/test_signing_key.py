@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.config.settings import load
 from aeorsync.errors import StartupError
-from aeorsync.server.open_data import identity_keys
+from aeorsync.server.open_data import load_or_create_identity
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import (
     bind_key,
@@ -95,17 +95,17 @@ def test_identity_file_is_created_only_for_new_data(tmp_path, keys):
     file, old = tmp_path / "identity", memory_repository()
     bind_key(old, keys[0], FILE)
     with pytest.raises(StartupError, match="see that this is mounted") as refused:
-        identity_keys(settings(file), old)
+        load_or_create_identity(settings(file), old)
     assert refused.value.exit_code == 5
     assert list(tmp_path.iterdir()) == []
-    made = identity_keys(settings(file), None)
+    made = load_or_create_identity(settings(file), None)
     assert made.new_root_key.startswith("aeor_k_")
-    found = identity_keys(settings(file), old)
+    found = load_or_create_identity(settings(file), old)
     assert (found.identity, found.new_root_key) == (made.identity, None)
 
 
 def test_second_of_two_concurrently_starting_machines_creates_no_keys(node, tmp_path):
-    here, there = (identity_keys(settings(tmp_path / name), node) for name in ("here", "there"))
+    here, there = (load_or_create_identity(settings(tmp_path / name), node) for name in ("here", "there"))
     key = here.begin(node)
     with pytest.raises(StartupError, match="from another machine that has it"):
         there.begin(node)
