@@ -285,7 +285,7 @@ def _load_keys(
     shares_keys = keys is None and not (granted and granted.is_foreign)
     if granted is not None:
         cluster_key = SigningKey.from_text(granted.signing_key)
-        if not granted.is_foreign and _comes_with_files(folder, repository, cluster_key):
+        if not granted.is_foreign and _has_files_from_other_cluster(folder, repository, cluster_key):
             APART.write(repository, value=True)
         choose(repository, cluster_key)
         folder.save_signing_key(cluster_key)
@@ -322,7 +322,7 @@ def _unshown_root_key(folder: DataFolder, accounts: Accounts) -> str | None:
     return None
 
 
-def _comes_with_files(folder: DataFolder, repository: Repository, cluster: SigningKey) -> bool:
+def _has_files_from_other_cluster(folder: DataFolder, repository: Repository, cluster: SigningKey) -> bool:
     """Whether this node was in another cluster, and has or had files there."""
     if not folder.has_key or folder.kept_key().fingerprint == cluster.fingerprint:
         return False
