@@ -30,7 +30,7 @@ def open_shared(settings: Settings, folder: DataFolder, location: SharedPlace) -
         )
         raise StartupError(text, Exit.CONFIG)
     folder.make()
-    store = open_place(location, folder.path)
+    store = open_shared_store(location, folder.path)
     try:
         return Repository(store, SystemClock(), settings.keep_versions)
     except BaseException:
@@ -39,7 +39,7 @@ def open_shared(settings: Settings, folder: DataFolder, location: SharedPlace) -
         raise
 
 
-def open_place(location: SharedPlace, folder: Path | None = None) -> "SharedStore":
+def open_shared_store(location: SharedPlace, folder: Path | None = None) -> "SharedStore":
     """Open or create the store in the database and the bucket. Blocking.
 
     ``folder`` is the data folder of this process, or None if it needs none.

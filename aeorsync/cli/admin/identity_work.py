@@ -15,7 +15,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnavailableError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.server.open_shared import open_place
+from aeorsync.server.open_shared import open_shared_store
 from aeorsync.storage.data_folder import (
     DataFolder,
     Identity,
@@ -126,7 +126,7 @@ def _describe_consequences(repository: Repository, key: SigningKey) -> str:
 def _lock_stopped_node(settings: Settings, folder: DataFolder) -> Iterator[Repository | None]:
     """Open the data, so that no node starts meanwhile; None if there is none yet."""
     if settings.shared is not None:
-        with closing(open_place(settings.shared)) as store:
+        with closing(open_shared_store(settings.shared)) as store:
             if others := store.others():
                 text = (
                     f"the node is still running: {', '.join(others)}. Stop all its processes. "

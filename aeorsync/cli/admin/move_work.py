@@ -16,7 +16,7 @@ from aeorsync.errors import AeorError, BusyError, StartupError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_place import SharedPlace
-from aeorsync.server.open_shared import open_place
+from aeorsync.server.open_shared import open_shared_store
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 from aeorsync.storage.identities import first_head, new_node_id
 from aeorsync.storage.records.accounts import new_root_key
@@ -40,7 +40,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
         with closing(_open(folder)) as source:
             require_source(source)
             key = _signing_key(folder, file, source)
-            with closing(open_place(place)) as target:
+            with closing(open_shared_store(place)) as target:
                 work = Move(source, target)
                 root_key = _make_identity(file, key)
                 with _show_root_key_once(file, root_key, as_json=as_json):
@@ -72,7 +72,7 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
     if identity is None:
         raise StartupError(f"the node's identity file {file} does not exist", Exit.CONFIG)
     key = SigningKey.from_text(identity.signing_key)
-    with _map_exit_codes(), closing(open_place(place)) as source:
+    with _map_exit_codes(), closing(open_shared_store(place)) as source:
         require_source(source)
         _check_key(source, key, file)
         folder.make()
