@@ -59,7 +59,7 @@ from aeorsync.server.addresses import advertised_url, known_external_url, lan_ho
 from aeorsync.server.background import BackgroundServices, open_search, create_srv_discovery
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import OpenedData, open_data, peer_token
-from aeorsync.server.reload import Reloader, Reread
+from aeorsync.server.reload import Reloader, SettingsReader
 from aeorsync.server.tls import NodeTls
 from aeorsync.server.web_server import WebServer, listen, listen_on_cluster_port, make_server
 from aeorsync.storage.commit.writer import Committed
@@ -92,7 +92,7 @@ class ReadyInfo:
 
 
 def run(
-    settings: Settings, announce: Callable[[ReadyInfo], None], reread: Reread | None = None
+    settings: Settings, announce: Callable[[ReadyInfo], None], reread: SettingsReader | None = None
 ) -> int:
     """Run a node until it is told to stop, and return the exit code.
 
@@ -160,7 +160,7 @@ async def _serve(
     settings: Settings,
     listeners: Sequence[socket.socket],
     announce: Callable[[ReadyInfo], None],
-    reread: Reread,
+    reread: SettingsReader,
 ) -> Settings | None:
     """Run a node until it is told to stop; returns the new settings if it is to restart."""
     stop = asyncio.Event()

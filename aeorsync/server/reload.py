@@ -23,7 +23,7 @@ from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 
-Reread: TypeAlias = Callable[[], Settings]
+SettingsReader: TypeAlias = Callable[[], Settings]
 _RESTART_ONLY_SETTINGS: Final = ("data", "host", "port")
 
 log = get_logger(__name__)
@@ -32,7 +32,7 @@ log = get_logger(__name__)
 class Reloader:
     """Compares the running settings with those in the configuration files."""
 
-    def __init__(self, settings: Settings, reread: Reread, tls_context: ssl.SSLContext | None) -> None:
+    def __init__(self, settings: Settings, reread: SettingsReader, tls_context: ssl.SSLContext | None) -> None:
         """Record the current settings. ``tls_context`` is None without TLS."""
         self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)
