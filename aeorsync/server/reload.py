@@ -38,7 +38,7 @@ class Reloader:
         self._settings = replace(settings, merge=False)
         self._reread = reread
         self._tls_context = tls_context
-        self._cluster_ca_pem = _read(settings.cluster_ca)
+        self._cluster_ca_pem = _read_file_or_empty(settings.cluster_ca)
         self._must_restart = False
 
     def restart(self) -> None:
@@ -84,7 +84,7 @@ class Reloader:
             new_context = _load_tls_context(new.tls_cert, new.tls_key)
             if self._tls_context is not None:
                 _switch_certificate(self._tls_context, new_context)
-        is_same = new == old and _read(new.cluster_ca) == self._cluster_ca_pem
+        is_same = new == old and _read_file_or_empty(new.cluster_ca) == self._cluster_ca_pem
         return None if is_same else new
 
 
@@ -111,7 +111,7 @@ def _switch_certificate(tls_context: ssl.SSLContext, new_context: ssl.SSLContext
     tls_context.sni_callback = answer
 
 
-def _read(path: Path | None) -> bytes:
+def _read_file_or_empty(path: Path | None) -> bytes:
     try:
         return b"" if path is None else path.read_bytes()
     except OSError:
