@@ -41,7 +41,7 @@ from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
 from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, BodyMemoryBudget, LongBody
 from aeorsync.server.half_close import ResetWatcher
-from aeorsync.server.response import HTTP_1_0, Sender, date_field, end_by_reset
+from aeorsync.server.response import HTTP_1_0, Sender, date_field, set_reset_on_close
 from aeorsync.wire import limits
 from aeorsync.wire.limits import KIB
 
@@ -432,7 +432,7 @@ class BoundedProtocol(HttpToolsProtocol):
     def cut(self) -> None:
         """Close the connection now, with a reset if part of a response is undelivered."""
         if self._send_progress()[1]:
-            end_by_reset(self.transport)
+            set_reset_on_close(self.transport)
         self.transport.abort()
 
     def _close(self) -> None:

@@ -72,7 +72,7 @@ def date_field() -> tuple[bytes, bytes]:
     return _build_date_header(_clock.now_ms() // 1000)
 
 
-def end_by_reset(transport: asyncio.Transport, *, resets: bool = True) -> None:
+def set_reset_on_close(transport: asyncio.Transport, *, resets: bool = True) -> None:
     """Set whether a connection ends with a TCP reset, even if this process is killed."""
     sock = transport.get_extra_info("socket")
     if sock is not None and sock.fileno() >= 0:
@@ -121,7 +121,7 @@ class Sender:
         await self._drain()
         is_last = message["type"] == "http.response.body" and not message.get("more_body", False)
         if is_last and self._is_unframed:
-            end_by_reset(cycle.transport, resets=False)
+            set_reset_on_close(cycle.transport, resets=False)
         if is_last and cycle.more_body and not cycle.keep_alive:
             cycle.keep_alive = True  # otherwise uvicorn would close immediately
             await cycle.send(message)
@@ -214,7 +214,7 @@ class Sender:
             name.lower() == b"content-length" for name, _ in message.get("headers", ())
         ):
             self._is_unframed, cycle.chunked_encoding = True, False
-            end_by_reset(cycle.transport)
+            set_reset_on_close(cycle.transport)
 
     def _is_long_piece(self, message: Any) -> bool:  # noqa: ANN401
         """Whether uvicorn would copy this long part of the body to prepend its length.
