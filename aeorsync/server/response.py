@@ -42,7 +42,7 @@ CONTINUE_DELAY_SECONDS = 0.5
 it as a heartbeat, for which they wait 1.5 seconds."""
 DRAIN_SECONDS = 2.0
 """How long an error response waits for the rest of the request body."""
-_LONG_PIECE: Final = 64 * limits.KIB
+_LONG_PIECE_BYTES: Final = 64 * limits.KIB
 
 _clock: Final = SystemClock()
 Receive = Callable[[], Awaitable[Any]]
@@ -223,7 +223,7 @@ class Sender:
         """
         is_framed = self._cycle.chunked_encoding is True and not self._cycle.response_complete
         return (
-            is_framed and message.get("more_body", False) and len(message["body"]) >= _LONG_PIECE
+            is_framed and message.get("more_body", False) and len(message["body"]) >= _LONG_PIECE_BYTES
         )
 
     async def _send_long_piece(self, body: bytes) -> None:
