@@ -41,7 +41,7 @@ from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
 from aeorsync.runtime.long_body import BODY_BLOCK_SIZE, BodyMemoryBudget, LongBody
 from aeorsync.server.half_close import ResetWatcher
-from aeorsync.server.response import HTTP_1_0, Sender, date_field, set_reset_on_close
+from aeorsync.server.response import HTTP_1_0, ResponseSender, date_field, set_reset_on_close
 from aeorsync.wire import limits
 from aeorsync.wire.limits import KIB
 
@@ -133,7 +133,7 @@ class BoundedProtocol(HttpToolsProtocol):
         self._long_body: BodyProtocol | None = None
         self._budget: long_body.BodyMemoryBudget | None = None
         self._running: RequestResponseCycle | None = None  # `cycle` may be queued after it
-        self._sender: Sender | None = None  # the sender of `_running`
+        self._sender: ResponseSender | None = None  # the sender of `_running`
         self._watcher: ResetWatcher | None = None
         self._truncated: RequestResponseCycle | None = None
         self._deadline: TimerHandle | None = None
@@ -338,7 +338,7 @@ class BoundedProtocol(HttpToolsProtocol):
                 return {"type": "http.request", "body": bytes(body), "more_body": True}
             return message
 
-        sender = Sender(cycle, receive, self._close_after_request)
+        sender = ResponseSender(cycle, receive, self._close_after_request)
         self._running, self._sender = cycle, sender
 
         async def serve(scope: Any, *_: object) -> None:  # noqa: ANN401 - passed on

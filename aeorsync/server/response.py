@@ -79,7 +79,7 @@ def set_reset_on_close(transport: asyncio.Transport, *, resets: bool = True) -> 
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", resets, 0))
 
 
-class Sender:
+class ResponseSender:
     """Sends the messages of the application for one request.
 
     ``close_after_request`` closes the connection as soon as the whole body has arrived.
@@ -136,12 +136,12 @@ class Sender:
         if writer is None:
             yield None
             return
-        Sender._is_thread_writing = Sender._is_thread_writing or not is_light
+        ResponseSender._is_thread_writing = ResponseSender._is_thread_writing or not is_light
         try:
             with writer:
                 yield writer
         finally:
-            Sender._is_thread_writing = Sender._is_thread_writing and is_light
+            ResponseSender._is_thread_writing = ResponseSender._is_thread_writing and is_light
             self._cycle.expected_content_length -= writer.sent
 
     async def _open_socket_writer(self, *, is_light: bool) -> SocketWriter | None:
@@ -165,7 +165,7 @@ class Sender:
         has_length = cycle.chunked_encoding is False and not self._is_unframed
         is_open = not (cycle.disconnected or cycle.transport.is_closing())
         is_plain = cycle.transport.get_extra_info("sslcontext") is None
-        return has_length and is_open and is_plain and (is_light or not Sender._is_thread_writing)
+        return has_length and is_open and is_plain and (is_light or not ResponseSender._is_thread_writing)
 
     def delay_continue(self) -> None:
         """Delay ``100 Continue`` to a proxy, so that it is not sent with the response."""

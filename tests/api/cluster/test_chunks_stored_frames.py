@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.api.cluster import chunks
 from aeorsync.core.hashing import chunk_id
 from aeorsync.runtime import bridge
-from aeorsync.server.response import Sender
+from aeorsync.server.response import ResponseSender
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import pack, unpack
@@ -90,7 +90,7 @@ def test_all_chunks_come_in_the_order_asked(repository: Repository, pause: float
 
 
 def test_chunks_are_sent_even_if_no_thread_can_write_to_the_socket(repository: Repository) -> None:
-    with patch.object(Sender, "_may_write_from_thread", return_value=False):
+    with patch.object(ResponseSender, "_may_write_from_thread", return_value=False):
         assert fetched(Giver(repository)) == PLAIN
 
 
@@ -125,7 +125,7 @@ def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
 
     with (
         patch.object(repository.store, "ranges", late),
-        patch.object(Sender, "_may_write_from_thread", return_value=False),
+        patch.object(ResponseSender, "_may_write_from_thread", return_value=False),
     ):
         found = fetched(giver)
     assert found == PLAIN[: len(PLAIN) if is_known else min(len(found), 50)]
