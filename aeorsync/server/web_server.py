@@ -150,7 +150,7 @@ def make_server(settings: Settings, gate: StartupGate) -> WebServer:
             timeout_keep_alive=KEEP_ALIVE_SECONDS,
             ssl_certfile=settings.tls_cert,
             ssl_keyfile=settings.tls_key,
-            ssl_context_factory=_own_context(settings) if settings.tls else None,
+            ssl_context_factory=_auto_tls_context_factory(settings) if settings.tls else None,
         )
         config.load()
     except (OSError, ssl.SSLError) as error:
@@ -162,7 +162,7 @@ def make_server(settings: Settings, gate: StartupGate) -> WebServer:
     return WebServer(config)
 
 
-def _own_context(settings: Settings) -> Callable[[object, object], ssl.SSLContext]:
+def _auto_tls_context_factory(settings: Settings) -> Callable[[object, object], ssl.SSLContext]:
     """Return the TLS context factory of a node that issues its own certificate.
 
     Until the node knows its cluster's key, it presents the certificate of its last run. On the
