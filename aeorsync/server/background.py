@@ -104,7 +104,9 @@ class BackgroundServices:
     async def _start_leader_work(self) -> None:
         node, supervisor = self.node, self.supervisor
         await node.member.start()
-        await complete_pending_join(DataFolder(self.settings.data), node.member, self.data, node.bus)
+        await complete_pending_join(
+            DataFolder(self.settings.data), node.member, self.data, node.bus
+        )
         await node.member.add_peers(self.settings.peers)
         await open_task_queue(node)
         node.member.keeper.on_change = partial(announce_placement, node)
@@ -125,7 +127,9 @@ class BackgroundServices:
             links = tuple(node.member.links.all.values())  # the event loop may change them
             return passes_from(node_id, path, [link.record for link in links])
 
-        return PurgeWorker(node.repository, node.files.collector, node.wall, remove_search_index, passes)
+        return PurgeWorker(
+            node.repository, node.files.collector, node.wall, remove_search_index, passes
+        )
 
 
 def open_search(
@@ -199,9 +203,14 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
     async def loop() -> None:
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
-        disk_full = _GcTrigger(node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.room.is_pressed)
+        disk_full = _GcTrigger(
+            node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.room.is_pressed
+        )
         surplus = _GcTrigger(
-            node, GC_SURPLUS_SCHEDULE_ID, lambda: node.member.holdings.has_surplus, _MAX_SURPLUS_GC_PAUSE_S
+            node,
+            GC_SURPLUS_SCHEDULE_ID,
+            lambda: node.member.holdings.has_surplus,
+            _MAX_SURPLUS_GC_PAUSE_S,
         )
         while True:
             await bridge.run(node.repository.store.room.keep)

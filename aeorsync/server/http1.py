@@ -95,7 +95,9 @@ _PIPELINE_FULL = Refusal(429, "RATE_LIMITED", "too many pipelined requests on th
 _TIMED_OUT = Refusal(
     RequestTimeoutError.status, RequestTimeoutError.code, "the request did not arrive in time"
 )
-_SERVER_FULL = Refusal(503, UnavailableError.code, "too many connections are open; try again later")
+_SERVER_FULL = Refusal(
+    503, UnavailableError.code, "too many connections are open; try again later"
+)
 
 
 def max_connections() -> int:
@@ -204,7 +206,9 @@ class BoundedProtocol(HttpToolsProtocol):
             self.cycle.keep_alive = False
             self._watcher = self._watcher or ResetWatcher(self.transport, running)
             return True
-        self.loop.call_soon(self._set_send_deadline)  # asyncio closes; the client has to read in time
+        self.loop.call_soon(
+            self._set_send_deadline
+        )  # asyncio closes; the client has to read in time
         return False
 
     def timeout_keep_alive_handler(self) -> None:
@@ -282,7 +286,8 @@ class BoundedProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         """Start the request, or queue it behind earlier ones."""
         if self._upgrade_framing:
-            # The request has started; `_feed_parser` made this head to tell the parser the body's length.
+            # The request has started; `_feed_parser` made this head to tell the parser the body's
+            # length.
             self._upgrade_framing = b""
             self._in_head, self._in_body = False, True
             return
@@ -605,7 +610,9 @@ class BodyProtocol(asyncio.BufferedProtocol):
             elif not self._has_large_buffer:
                 self._grow_buffer()
         elif self._timer is None:
-            self._timer = self._connection.loop.call_later(BODY_FLUSH_SECONDS, self._flush_and_shrink)
+            self._timer = self._connection.loop.call_later(
+                BODY_FLUSH_SECONDS, self._flush_and_shrink
+            )
 
     def set_memory_budget(self, budget: BodyMemoryBudget | None) -> None:
         """Charge large buffers to ``budget`` from now on. None disables large buffers."""

@@ -59,7 +59,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
-from aeorsync.server.open_data import OpenedData, request_admission, join_existing
+from aeorsync.server.open_data import OpenedData, join_existing, request_admission
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerTerms
 
@@ -170,8 +170,14 @@ class Joiner:
                 "signing key of the other cluster there, and start the node with --join; "
                 "nothing was changed"
             )
-        address, terms, key = remote.connection.address, _requested_peer_settings(request), self.data.key
-        ask = partial(request_admission, join_settings, self.gate, self.member.node_id, self.port, dial)
+        address, terms, key = (
+            remote.connection.address,
+            _requested_peer_settings(request),
+            self.data.key,
+        )
+        ask = partial(
+            request_admission, join_settings, self.gate, self.member.node_id, self.port, dial
+        )
         folder, repository = self.folder, self.data.repository
         granted = await join_existing(join_settings, folder, repository, None, dial, ask)
         if isinstance(terms.direction, str):
@@ -218,7 +224,9 @@ class Joiner:
         node_id = (await remote.clock(0)).node_id
         terms = msgspec.structs.replace(terms, start_time=UNSET)
         async with self._provisional_peer_connection(address, terms, node_id):
-            await remote.connection.call("POST", "/sync/joining", msgspec.json.encode(join_request))
+            await remote.connection.call(
+                "POST", "/sync/joining", msgspec.json.encode(join_request)
+            )
         # Use the address that works from here, whatever the node has advertised since.
         await self.member.add_peer(address, terms, node_id)
         await _wait_until_ready(remote)

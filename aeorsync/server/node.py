@@ -55,8 +55,14 @@ from aeorsync.runtime.resources import (
     release_memory,
     share_arenas,
 )
-from aeorsync.server.addresses import advertised_url, known_external_url, lan_host, own_metadata, own_url
-from aeorsync.server.background import BackgroundServices, open_search, create_srv_discovery
+from aeorsync.server.addresses import (
+    advertised_url,
+    known_external_url,
+    lan_host,
+    own_metadata,
+    own_url,
+)
+from aeorsync.server.background import BackgroundServices, create_srv_discovery, open_search
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import OpenedData, open_data, peer_token
 from aeorsync.server.reload import Reloader, SettingsReader
@@ -285,7 +291,9 @@ async def _start(
     supervisor.start("certificate", tls.renew_periodically)
     supervisor.start("link uses", partial(node.limits.link_tally.keep, node.note_link_use))
     supervisor.start("webdav reads", node.files.dav_reads.run)
-    await stack.enter_async_context(ClusterPort(node, configured, settings).serving(cluster_listeners))
+    await stack.enter_async_context(
+        ClusterPort(node, configured, settings).serving(cluster_listeners)
+    )
     url = own_url(settings, port)
     return ReadyInfo(
         version=__version__,

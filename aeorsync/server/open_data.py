@@ -100,7 +100,9 @@ class IdentityKeys:
         return key
 
 
-async def open_data(settings: Settings, folder: DataFolder, gate: StartupGate, port: int) -> OpenedData:
+async def open_data(
+    settings: Settings, folder: DataFolder, gate: StartupGate, port: int
+) -> OpenedData:
     """Open the configured data and load its keys.
 
     Raises:
@@ -160,9 +162,13 @@ async def _open_folder(
             keys = await bridge.run(load_or_create_identity, settings, repository)
             if settings.join and not _has_joined(folder, repository, settings.join):
                 settings, dial = await _prepare_join(settings, settings.join, dial)
-            request_join = partial(request_admission, settings, gate, repository.head.node, port, dial)
+            request_join = partial(
+                request_admission, settings, gate, repository.head.node, port, dial
+            )
             identity = None if keys is None else keys.identity
-            granted = await join_existing(settings, folder, repository, identity, dial, request_join)
+            granted = await join_existing(
+                settings, folder, repository, identity, dial, request_join
+            )
         except BaseException:
             await bridge.run(repository.close)
             raise
@@ -211,7 +217,9 @@ async def join_existing(
         key = _current_signing_key(folder, identity)
         names = [] if key is None else [key.fingerprint, *former_names(repository, key)]
         own_token = None if key is None else partial(peer_token, key, SystemClock())
-        await require_consent(repository, names, settings.join, settings.join_token, own_token, dial)
+        await require_consent(
+            repository, names, settings.join, settings.join_token, own_token, dial
+        )
     granted = await request_join()
     if settings.merge:
         before = partial(auto_snapshot, repository, reason="join")
@@ -258,7 +266,9 @@ def _current_signing_key(folder: DataFolder, identity: Identity | None) -> Signi
 # Keys
 
 
-def load_or_create_identity(settings: Settings, repository: Repository | None) -> IdentityKeys | None:
+def load_or_create_identity(
+    settings: Settings, repository: Repository | None
+) -> IdentityKeys | None:
     """Return the keys in the configured identity file, or None if none is configured.
 
     ``repository`` is None if the node has no data yet.
@@ -285,7 +295,9 @@ def _load_keys(
     shares_keys = keys is None and not (granted and granted.is_foreign)
     if granted is not None:
         cluster_key = SigningKey.from_text(granted.signing_key)
-        if not granted.is_foreign and _has_files_from_other_cluster(folder, repository, cluster_key):
+        if not granted.is_foreign and _has_files_from_other_cluster(
+            folder, repository, cluster_key
+        ):
             APART.write(repository, value=True)
         choose(repository, cluster_key)
         folder.save_signing_key(cluster_key)
@@ -322,7 +334,9 @@ def _unshown_root_key(folder: DataFolder, accounts: Accounts) -> str | None:
     return None
 
 
-def _has_files_from_other_cluster(folder: DataFolder, repository: Repository, cluster: SigningKey) -> bool:
+def _has_files_from_other_cluster(
+    folder: DataFolder, repository: Repository, cluster: SigningKey
+) -> bool:
     """Whether this node was in another cluster, and has or had files there."""
     if not folder.has_key or folder.kept_key().fingerprint == cluster.fingerprint:
         return False

@@ -32,7 +32,9 @@ log = get_logger(__name__)
 class Reloader:
     """Compares the running settings with those in the configuration files."""
 
-    def __init__(self, settings: Settings, reread: SettingsReader, tls_context: ssl.SSLContext | None) -> None:
+    def __init__(
+        self, settings: Settings, reread: SettingsReader, tls_context: ssl.SSLContext | None
+    ) -> None:
         """Record the current settings. ``tls_context`` is None without TLS."""
         self.reload_requested = asyncio.Event()
         self._settings = replace(settings, merge=False)

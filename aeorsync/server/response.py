@@ -91,7 +91,10 @@ class ResponseSender:
     """
 
     def __init__(
-        self, cycle: RequestResponseCycle, receive: Receive, close_after_request: Callable[[], None]
+        self,
+        cycle: RequestResponseCycle,
+        receive: Receive,
+        close_after_request: Callable[[], None],
     ) -> None:
         self._cycle = cycle
         self._receive = receive
@@ -155,7 +158,10 @@ class ResponseSender:
         finally:
             if not transport.is_closing():  # the client may have left meanwhile
                 transport.set_write_buffer_limits()
-        if self._may_write_from_thread(is_light=is_light) and not transport.get_write_buffer_size():
+        if (
+            self._may_write_from_thread(is_light=is_light)
+            and not transport.get_write_buffer_size()
+        ):
             with suppress(OSError):
                 return SocketWriter(transport.get_extra_info("socket").fileno())
         return None
@@ -165,7 +171,12 @@ class ResponseSender:
         has_length = cycle.chunked_encoding is False and not self._is_unframed
         is_open = not (cycle.disconnected or cycle.transport.is_closing())
         is_plain = cycle.transport.get_extra_info("sslcontext") is None
-        return has_length and is_open and is_plain and (is_light or not ResponseSender._is_thread_writing)
+        return (
+            has_length
+            and is_open
+            and is_plain
+            and (is_light or not ResponseSender._is_thread_writing)
+        )
 
     def delay_continue(self) -> None:
         """Delay ``100 Continue`` to a proxy, so that it is not sent with the response."""
@@ -223,7 +234,9 @@ class ResponseSender:
         """
         is_framed = self._cycle.chunked_encoding is True and not self._cycle.response_complete
         return (
-            is_framed and message.get("more_body", False) and len(message["body"]) >= _LONG_PIECE_BYTES
+            is_framed
+            and message.get("more_body", False)
+            and len(message["body"]) >= _LONG_PIECE_BYTES
         )
 
     async def _send_long_piece(self, body: bytes) -> None:

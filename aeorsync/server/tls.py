@@ -27,7 +27,9 @@ log = get_logger(__name__)
 class NodeTls:
     """The TLS state of one running node. Belongs to its event loop."""
 
-    def __init__(self, settings: Settings, key: SigningKey, context: ssl.SSLContext | None) -> None:
+    def __init__(
+        self, settings: Settings, key: SigningKey, context: ssl.SSLContext | None
+    ) -> None:
         """Initialize the state. ``context`` is the web server's TLS context.
 
         `start` issues the certificate.
@@ -58,7 +60,9 @@ class NodeTls:
         self._own_certificate = OwnCertificate(
             file, authority, roster.node_id, called, wall, self._install_certificate
         )
-        await self._own_certificate.renew(await bridge.run(roster.revocations.until, roster.node_id))
+        await self._own_certificate.renew(
+            await bridge.run(roster.revocations.until, roster.node_id)
+        )
 
     def _install_certificate(self, serial: int) -> None:
         """Present the stored certificate on all new connections.

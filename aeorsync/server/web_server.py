@@ -64,7 +64,9 @@ class WebServer:
         for listener in listeners:
             copy = listener.dup()
             if self.config.ssl is None:
-                server = await loop.create_server(self._protocol_factory, sock=copy, backlog=BACKLOG)
+                server = await loop.create_server(
+                    self._protocol_factory, sock=copy, backlog=BACKLOG
+                )
                 self._closers.append(server.close)
             else:
                 copy.settimeout(0)
@@ -98,7 +100,10 @@ class WebServer:
     async def _perform_tls_handshake(self, sock: socket.socket) -> None:
         with contextlib.suppress(OSError):  # no TLS, untrusted certificate, or disconnect
             await asyncio.get_running_loop().connect_accepted_socket(
-                self._protocol_factory, sock, ssl=self.config.ssl, ssl_shutdown_timeout=_TLS_CLOSING_SECONDS
+                self._protocol_factory,
+                sock,
+                ssl=self.config.ssl,
+                ssl_shutdown_timeout=_TLS_CLOSING_SECONDS,
             )
 
     async def stop(self) -> None:
@@ -226,7 +231,9 @@ def _listen(host: str, port: int) -> list[socket.socket]:
     with ExitStack() as opened:
         for family, (name, _, *scope) in addresses:
             try:
-                listener = _open(family, (name, port, *scope), is_alone=len(addresses) == 1)
+                listener = _open_listener(
+                    family, (name, port, *scope), is_alone=len(addresses) == 1
+                )
             except OSError as error:
                 # A host name may have addresses that this machine lacks, such as ::1 without IPv6.
                 if error.errno not in _ADDRESS_UNAVAILABLE_ERRNOS:
@@ -241,7 +248,7 @@ def _listen(host: str, port: int) -> list[socket.socket]:
     return listeners
 
 
-def _open(
+def _open_listener(
     family: socket.AddressFamily, address: tuple[object, ...], *, is_alone: bool
 ) -> socket.socket:
     # With an explicit protocol, asyncio disables Nagle's algorithm, which would delay responses.

@@ -215,7 +215,14 @@ async def test_longest_idle_connection_is_closed_at_the_connection_limit(site: S
 
 # Long bodies of known length, which bypass the parser
 @pytest.mark.parametrize(
-    "size", [LONG_BODY_BYTES - 1, LONG_BODY_BYTES, LONG_BODY_BYTES + 1, MOST + LONG_BODY_BYTES, 5 * MOST + 7]
+    "size",
+    [
+        LONG_BODY_BYTES - 1,
+        LONG_BODY_BYTES,
+        LONG_BODY_BYTES + 1,
+        MOST + LONG_BODY_BYTES,
+        5 * MOST + 7,
+    ],
 )
 async def test_a_long_body_arrives_whole_and_the_next_request_is_read(
     site: Site, size: int

@@ -105,7 +105,9 @@ def test_identity_file_is_created_only_for_new_data(tmp_path, keys):
 
 
 def test_second_of_two_concurrently_starting_machines_creates_no_keys(node, tmp_path):
-    here, there = (load_or_create_identity(settings(tmp_path / name), node) for name in ("here", "there"))
+    here, there = (
+        load_or_create_identity(settings(tmp_path / name), node) for name in ("here", "there")
+    )
     key = here.begin(node)
     with pytest.raises(StartupError, match="from another machine that has it"):
         there.begin(node)

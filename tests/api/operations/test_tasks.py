@@ -14,7 +14,12 @@ from aeorsync.api.operations.jobs import open_task_queue, runner
 from aeorsync.errors import FullError
 from aeorsync.runtime import resources
 from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import GC_OVERDUE_SCHEDULE_ID, GC_DISK_FULL_SCHEDULE_ID, due_schedule_items, scheduler_loop
+from aeorsync.server.background import (
+    GC_DISK_FULL_SCHEDULE_ID,
+    GC_OVERDUE_SCHEDULE_ID,
+    due_schedule_items,
+    scheduler_loop,
+)
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
