@@ -34,10 +34,10 @@ _WEEK: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturda
 
 
 def parse_size(text: str, flag: str) -> int:
-    """Return the number of bytes that was given for a flag.
+    """Parse the size given for a flag into a number of bytes.
 
     Raises:
-        CommandError: It is no size.
+        CommandError: The text is not a valid size.
     """
     found = _SIZE.fullmatch(text.strip())
     if found is None:
@@ -85,11 +85,11 @@ def name_moment(ms: int) -> str:
 
 
 def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
-    """Return the beginning and the end of the day, minute, second or moment that a text names.
+    """Return the start and the end of the day, minute, second or instant that a text names.
 
     Raises:
-        ValueError: It names none.
-        OverflowError: It is too long ago.
+        ValueError: The text is not a valid time.
+        OverflowError: The time is too far in the past.
     """
     word = " ".join(text.lower().replace(" at ", " ").split())
     word = re.sub(r"(?<=[0-9]) ?([ap])\.?m\.?$", r"\1m", re.sub(r"\bnoon$", "12:00", word))
@@ -115,7 +115,7 @@ def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
 
 
 def _time_of_day(clock: re.Match[str]) -> time:
-    """Return the time in a match of `_CLOCK`; raises `ValueError` if no clock shows it."""
+    """Return the time in a match of `_TIME_OF_DAY`. Raises `ValueError` if it is invalid."""
     hour, minute, second = (int(part or 0) for part in clock.groups()[:3])
     if clock[4] is not None:
         if not 1 <= hour <= _NOON:
@@ -125,10 +125,10 @@ def _time_of_day(clock: re.Match[str]) -> time:
 
 
 def _day(word: str, today: date) -> date | None:
-    """Return the day that a word names; None if it names none."""
+    """Return the date that a word names, or None if the word is not a date."""
     if word in _DAYS:
         return today - timedelta(days=_DAYS.index(word))
-    if (weekday := word.removeprefix("last ")) in _WEEK:  # the last one before today
+    if (weekday := word.removeprefix("last ")) in _WEEK:  # the most recent such day before today
         return today - timedelta(days=(today.weekday() - _WEEK.index(weekday) - 1) % 7 + 1)
     return date.fromisoformat(word) if _DATE.fullmatch(word) else None
 

@@ -80,7 +80,7 @@ def _with_dot(local: Path) -> str:
 
 
 def node_of(note: StatusRecord, server: Server) -> Target:
-    """Return the server of a synced folder, with the key that the options or a login have."""
+    """Return the server of a synced folder, with the key from the options or a login."""
     if (server.url is not None or server.profile is not None) and note.is_at(server.node.url):
         return server.node
     return target.folder_target((note.url, *note.addresses), server.key, note.profile)
@@ -107,7 +107,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
 
 
 def _has_key_of_other(node: Target, note: StatusRecord, server: Server) -> bool:
-    """Whether a folder's node would get a key that may have been given for the usual server."""
+    """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
     return is_same_key and not (note.is_at(server.node.url) or target.is_stored(node))
 
@@ -130,7 +130,7 @@ def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
 
 
 async def _is_known(client: "BaseClient", path: str) -> bool:
-    """Whether something is at a path, or was deleted there."""
+    """Whether a path exists on the server or is in its trash."""
     try:
         return await client.exists(path) or bool(await client.trash(path, 1))
     except NotFoundError:

@@ -104,7 +104,7 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
     if isinstance(error, UntrustedError) and error.is_unknown:
         return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
-        # A server that answered is running, so do not explain how to start one.
+        # A server that responded is running, so do not explain how to start one.
         steps = "" if isinstance(error, _ANSWERS) else hints.first_steps(node)
         return CommandError(error.message + steps, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnconfirmedError):
@@ -117,12 +117,12 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
 
 
 def exit_code_of(error: Exception) -> int:
-    """Return the exit code for an error that has none of its own."""
+    """Return the exit code for an error that does not specify one."""
     return next((code for kind, code in _CODES.items() if isinstance(error, kind)), Exit.FAILED)
 
 
 def error_text(error: AeorError | OSError) -> str:
-    """Return the text of an error: that of the server if there is one, else our own."""
+    """Return the server's error message if there is one, otherwise the client's."""
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""
         return f"{name}{error.strerror or error}"

@@ -84,7 +84,7 @@ def _print_json_error(message: str, code: int) -> None:
 
 
 def _print_error(message: str) -> None:
-    from rich.console import Console  # noqa: PLC0415  # not everybody draws
+    from rich.console import Console  # noqa: PLC0415  # slow to import, and needed only for errors
     from rich.text import Text  # noqa: PLC0415
 
     console = Console(stderr=True, highlight=False, markup=False, emoji=False)

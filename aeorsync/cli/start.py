@@ -1,4 +1,4 @@
-"""``aeorsync start``: run a node until it is told to stop."""
+"""``aeorsync start``: runs a node until it is stopped."""
 
 import asyncio
 import logging
@@ -37,7 +37,7 @@ commands = Commands()
 
 
 @commands.command("start", epilog=EPILOG)
-def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the table
+def start(  # noqa: PLR0913  # one flag per setting; a test compares them with the table
     *,
     data: Annotated[str | None, option("data")] = None,
     store: Annotated[str | None, option("store")] = None,
@@ -103,7 +103,7 @@ def start(  # noqa: PLR0913  # one flag a setting; a test compares them with the
     # Imported here: the server takes a while to load, and help and refusals need not wait for it.
     from aeorsync.runtime import resources  # noqa: PLC0415
 
-    resources.reduce_gc_frequency()  # what is imported stays
+    resources.reduce_gc_frequency()  # imported modules are never freed
     from aeorsync.cli.output import banner  # noqa: PLC0415
     from aeorsync.cluster.members.join import MergeError  # noqa: PLC0415
     from aeorsync.runtime import log  # noqa: PLC0415

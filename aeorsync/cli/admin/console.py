@@ -63,6 +63,6 @@ def console(
 
 
 def link_to(url: str, made: str) -> str:
-    """Return a link to the console that a node made, at the address where we reach the node."""
+    """Return a console link that a node created, using the address that reaches the node."""
     # The node may not know that address.
     return f"{url}/console/{''.join(printable(made).partition('#')[1:])}"

@@ -103,7 +103,7 @@ def export_key(
 
 
 @key.command("import")
-def import_key(  # noqa: PLR0913  # one flag a setting
+def import_key(  # noqa: PLR0913  # one flag per setting
     *,
     source: Annotated[
         str, typer.Argument(metavar="FILE", help="The exported file, or - for standard input.")

@@ -89,7 +89,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
 
 
 def _present_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
-    """Return the key that is there; None if it is missing or damaged."""
+    """Return the node's current signing key, or None if it is missing or damaged."""
     if file is not None:
         identity = read_identity(file)
         return None if identity is None else SigningKey.from_text(identity.signing_key)
@@ -100,7 +100,7 @@ def _present_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
 
 
 def _into_identity(file: Path, key: SigningKey) -> str | None:
-    """Put a key into an identity file; return the root key if that had to be made, too."""
+    """Save a signing key in an identity file. Return the root key if the file is new."""
     identity = read_identity(file)
     if identity is not None:
         replace_identity(file, msgspec.structs.replace(identity, signing_key=key.to_text()))

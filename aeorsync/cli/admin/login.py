@@ -102,7 +102,7 @@ def login(
     if cluster_ca is not None and fingerprint is not None:
         say(Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True)
     given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
-    if "://" in given.text or not given.text:  # with a code, a host does
+    if "://" in given.text or not given.text:  # with an invitation code, a host name is enough
         values.parse_url(given)
     secret = (_read_secret() if key is None else key).strip()
     # Imported here: HTTP takes a while to load, and refusals need not wait for it.

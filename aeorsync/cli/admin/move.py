@@ -27,7 +27,7 @@ commands = Commands()
 
 
 @commands.command("move", epilog=EPILOG)
-def move(  # one flag a setting
+def move(  # one flag per setting
     *,
     to: Annotated[
         str, typer.Option("--to", metavar="shared|folder", help="Destination of the data.")

@@ -260,7 +260,7 @@ def _draw_removal(reply: Reply, again: str) -> list[RenderableType]:
 
 
 def _readd_command(node: Target, peer: Reply) -> str:
-    """Return the command that creates a removed link again, with the same filters and options."""
+    """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
     for flag, field in _FLAGS.items():
         value = peer.get(field)

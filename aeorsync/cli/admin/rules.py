@@ -57,13 +57,13 @@ class Rules:
     ] = None
 
     def stated(self) -> list[dict[str, str]] | None:
-        """Return the rules that the options state; None when none was given."""
+        """Return the API rules for these options, or None if no option was given."""
         if self == Rules():
             return None
         stated = [_parse_raw_rule(text) for text in self.rule or ()]
         words = [(_NOTHING, self.deny), (_READ, self.read), (_WRITE, self.write)]
         placed = [(_names(path), flags) for flags, paths in words for path in paths or ()]
-        # The sort is stable, so of one path the stricter word comes first.
+        # The sort is stable, so for equal paths the stricter option comes first.
         for names, flags in sorted(placed, key=lambda one: -len(one[0])):
             stated += [{glob: may} for glob, may in rules_inside(names, flags)]
         return stated

@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 
 
 class _Match(NamedTuple):
-    """The stored path that is closest to a stated one."""
+    """The stored path that is closest to a path in a rule."""
 
     path: TreePath | None = None  # differs at most in letter case and Unicode form
-    private_root: TreePath | None = None  # the private folder that the stated path leads into
+    private_root: TreePath | None = None  # the private folder that contains the path in the rule
 
 
 def warn_of_unmatched(node: Target, what: str, globs: Iterable[str]) -> None:

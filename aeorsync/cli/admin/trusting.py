@@ -47,7 +47,7 @@ UNENCRYPTED: Final = (
 
 
 def trusted_authority(address: str, flag: str | None) -> Path | None:
-    """Return the file with the authority to trust for a server; None for the system's."""
+    """Return the CA file to trust for a server, or None to use the system's CAs."""
     given = expected_fingerprint(flag)
     if not address.startswith("https:"):
         if flag is not None:
@@ -75,7 +75,7 @@ def trusted_authority(address: str, flag: str | None) -> Path | None:
 
 
 async def _fetch_authority(address: str, *, is_needed: bool) -> str | None:
-    """Return the authority of a server, unless its certificate is trusted without it."""
+    """Fetch the CA certificate of a server, unless the server is trusted without it."""
     if not is_needed and await is_trusted(Connection(address)):
         return None
     return await fetch_untrusted_ca(address)
@@ -103,14 +103,14 @@ def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
 class RedeemedCode(msgspec.Struct, frozen=True):
     """The login received in exchange for an invitation code."""
 
-    node: Target  # the node, with the new key, and whom to trust there
-    # That of the trusted authority; None for the system's, and without HTTPS.
+    node: Target  # the node, with the new key and the CA to trust
+    # The fingerprint of the trusted CA. None for the system's CAs, and without HTTPS.
     fingerprint: str | None
     welcome: Welcome
 
 
 def parse_code(text: str) -> Code:
-    """Return the code that somebody typed; nothing is sent.
+    """Parse an invitation code that the user typed. Nothing is sent.
 
     The error says which word was probably meant.
     """
@@ -121,9 +121,9 @@ def parse_code(text: str) -> Code:
 
 
 def redeem(address: str, code: Code) -> RedeemedCode:
-    """Use up a code, and find out how to trust the node from then on.
+    """Exchange an invitation code for a login, and determine which CA to trust.
 
-    ``address`` is a URL, or a host, at which HTTPS is tried first.
+    ``address`` is a URL or a host. For a host, HTTPS is tried first.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
     urls = [

@@ -327,7 +327,7 @@ push.command("records", help="Push changes to peers now, like aeorsync peers pus
 
 
 def _url(address: str, node: Target) -> str:
-    """Return the URL of another node; ``host:port`` gets the scheme by which ``node`` is asked."""
+    """Return the URL of another node. A bare ``host:port`` gets the scheme of ``node``."""
     return values.parse_url(
         values.RawValue(expand_address(address, node.url.partition(":")[0]), "ADDRESS")
     )

@@ -108,7 +108,7 @@ def _placement_by_node(node: Target, placement: Reply) -> Placed:
 
 
 def nodes(status: Reply, members: list[Reply], placed: Placed | None = None) -> list[Reply]:
-    """Return all nodes: this one first, then those with a link, then the others."""
+    """Return all nodes: this node first, then its peers, then the other members."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
     known = {one["node_id"]: one for one in members if not one["removed_at"]}
     member_ids = {*known, status["node_id"]}
@@ -117,7 +117,7 @@ def nodes(status: Reply, members: list[Reply], placed: Placed | None = None) -> 
     found = [_node(own | {"node_id": status["node_id"]}, None, THIS)]
     found += [_node(known.pop(at, {}) | peer, peer) for at, peer in links.items()]
     found += [_node(one, None) for one in known.values()]
-    # An address that never answered is listed, but has no vote.
+    # An address that never responded is listed, but has no vote.
     found = [one | {"is_member": one["node_id"] in member_ids} for one in found]
     nothing: Reply = {"keeps": {}, "moves": None, "leaving": None}
     return [one | nothing | (placed or {}).get(one["node_id"], {}) for one in found]
@@ -204,7 +204,7 @@ def role(node: Reply) -> str:
 
 
 def _describe_pending_work(node: Reply) -> Iterator[str]:
-    """Yield what a node still has to do for folders that not every node keeps."""
+    """Describe a node's pending transfers for partially replicated folders."""
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
         yield describe_leaving(leaving)

@@ -77,7 +77,7 @@ class Row:
 
 
 def rows(status: Reply, members: list[Reply]) -> list[Row]:
-    """Return all nodes, the one that was asked first."""
+    """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
     return [Row(node, links.get(node["node_id"])) for node in nodes(status, members)]
 
@@ -103,7 +103,7 @@ def _progress(link: dict[str, Any] | None) -> str:
 
 
 class Box(ModalScreen[bool]):
-    """A text in the middle of the screen."""
+    """The base class of dialogs, which show a text in the middle of the screen."""
 
     DEFAULT_CSS = """
     Box { align: center middle; }
@@ -116,14 +116,14 @@ class Box(ModalScreen[bool]):
         self._texts = head, text
 
     def compose(self) -> ComposeResult:
-        """Place the texts."""
+        """Lay out the texts."""
         with Vertical():
             yield Static(self._texts[0], id="head", markup=False)
             yield Static(self._texts[1], markup=False)
         yield Footer()
 
     def action_answer(self, is_sure: bool) -> None:  # noqa: FBT001  # textual calls it so
-        """Close it with the answer."""
+        """Close the dialog with the user's choice."""
         self.dismiss(is_sure)
 
 
@@ -143,7 +143,7 @@ class MessageDialog(Box):
 
 
 class ClusterView(App[None]):
-    """The cluster of one node."""
+    """The live view of one node's cluster."""
 
     TITLE = "aeorsync top"
     ENABLE_COMMAND_PALETTE = False
@@ -182,14 +182,14 @@ class ClusterView(App[None]):
         self._trouble = ""
         self._conflicts = ""
         self._news = asyncio.Event()
-        # Held here, since work that still runs while the view closes finds them no more.
+        # Stored here, because workers that still run while the view closes cannot query for them.
         self._head = Static(id="title", markup=False)
         self._table: DataTable[Text] = DataTable(id="nodes", cursor_type="row")
         self._note = Static(id="note", markup=False)
         self._happened = RichLog(id="events", max_lines=_MAX_LINES, wrap=False, markup=False)
 
     def compose(self) -> ComposeResult:
-        """Place everything."""
+        """Lay out the widgets."""
         self._happened.can_focus = False
         yield from (self._head, self._table, self._note, self._happened, Footer())
 
@@ -204,7 +204,7 @@ class ClusterView(App[None]):
         await self._client.close()
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Offer keys for nodes only where the nodes are seen."""
+        """Enable the node actions only while the node table is visible."""
         del parameters
         return action not in _ON_NODES or len(self.screen_stack) == 1
 
@@ -314,7 +314,7 @@ class ClusterView(App[None]):
         self.run_worker(careful())
 
     def action_pause(self) -> None:
-        """Pause the link to the chosen node, or resume it."""
+        """Pause or resume the connection to the selected node."""
         row = self._selected_row()
         if row is None or row.link is None:
             self.notify("There is no connection to pause. Select another node.", markup=False)
@@ -328,7 +328,7 @@ class ClusterView(App[None]):
         self._start(change)
 
     def action_exchange(self, direction: str) -> None:
-        """Pull from the chosen node or push to it; with all of them for the node itself."""
+        """Pull from or push to the selected node, or all peers if this node is selected."""
         row = self._selected_row()
         peer = row.node_id if row is not None and row.link is not None else None
         who = row.name if row is not None and peer is not None else "all nodes"
@@ -410,7 +410,7 @@ def _outcome(report: Reply, direction: str, who: str) -> str:
 
 
 class ConflictList(Screen[None]):
-    """The conflicts, and the versions of the one that was chosen."""
+    """A screen that lists the conflicts, or the versions of the selected conflict."""
 
     CSS = """
     #head { text-style: bold; height: 1; margin-bottom: 1; }
@@ -431,11 +431,11 @@ class ConflictList(Screen[None]):
         self._table: DataTable[Text] = DataTable(cursor_type="row", show_header=False)
 
     def compose(self) -> ComposeResult:
-        """Place the list."""
+        """Lay out the widgets."""
         yield from (self._head, self._table, Footer())
 
     def on_mount(self) -> None:
-        """Ask for the conflicts."""
+        """Load the conflicts."""
         self._table.add_column("")
         self._start(self._load)
 
