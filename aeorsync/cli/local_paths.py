@@ -79,11 +79,11 @@ def _with_dot(local: Path) -> str:
     return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
 
 
-def node_of(note: StatusRecord, server: Server) -> Target:
+def node_of(status: StatusRecord, server: Server) -> Target:
     """Return the server of a synced folder, with the key from the options or a login."""
-    if (server.url is not None or server.profile is not None) and note.is_at(server.node.url):
+    if (server.url is not None or server.profile is not None) and status.is_at(server.node.url):
         return server.node
-    return target.folder_target((note.url, *note.addresses), server.key, note.profile)
+    return target.folder_target((status.url, *status.addresses), server.key, status.profile)
 
 
 def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Target) -> bool:
@@ -106,10 +106,10 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     return not run_with_client(node, lambda client: _is_known(client, first))
 
 
-def _has_key_of_other(node: Target, note: StatusRecord, server: Server) -> bool:
+def _has_key_of_other(node: Target, status: StatusRecord, server: Server) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
-    return is_same_key and not (note.is_at(server.node.url) or target.is_stored(node))
+    return is_same_key and not (status.is_at(server.node.url) or target.is_stored(node))
 
 
 def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
