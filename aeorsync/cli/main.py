@@ -143,8 +143,8 @@ app = typer.Typer(
 )
 
 
-def _show_version(asked: bool) -> None:  # noqa: FBT001  # typer calls it so
-    if asked:
+def _show_version(is_requested: bool) -> None:  # noqa: FBT001  # typer calls it so
+    if is_requested:
         typer.echo(f"aeorsync {__version__}")
         raise typer.Exit
 
