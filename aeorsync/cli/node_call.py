@@ -88,15 +88,15 @@ class CommandError(AeorError):
 
     Attributes:
         exit_code: Process exit code, listed in ``docs/troubles.md``.
-        is_told: Whether the command has already reported it on standard output.
+        is_reported: Whether the command has already reported it on standard output.
     """
 
     def __init__(
-        self, message: str, exit_code: int = Exit.FAILED, *, is_told: bool = False
+        self, message: str, exit_code: int = Exit.FAILED, *, is_reported: bool = False
     ) -> None:
         super().__init__(message)
         self.exit_code = exit_code
-        self.is_told = is_told
+        self.is_told = is_reported
 
 
 def to_command_error(node: Target, error: AeorError) -> CommandError:
@@ -173,10 +173,10 @@ def show(
     say(*draw(_escape_json(reply)))
 
 
-def _escape_json(answer: Any) -> Any:  # noqa: ANN401  # any JSON
+def _escape_json(value: Any) -> Any:  # noqa: ANN401  # any JSON
     """Return a JSON value with all texts escaped for a terminal."""
-    if isinstance(answer, str):
-        return printable(answer)
-    if isinstance(answer, dict):
-        return {name: _escape_json(value) for name, value in answer.items()}
-    return list(map(_escape_json, answer)) if isinstance(answer, list) else answer
+    if isinstance(value, str):
+        return printable(value)
+    if isinstance(value, dict):
+        return {name: _escape_json(value) for name, value in value.items()}
+    return list(map(_escape_json, value)) if isinstance(value, list) else value

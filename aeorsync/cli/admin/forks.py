@@ -89,7 +89,7 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
         text += "; the fork is kept because it has changes in private folders"
     caller.show(_plain(done), lambda _: [Text(text), *skipped_private_lines(done.private)])
     if done.private:
-        raise CommandError(f"changes not applied: {join_printable(done.private)}", is_told=True)
+        raise CommandError(f"changes not applied: {join_printable(done.private)}", is_reported=True)
 
 
 @fork.command("abandon")

@@ -222,10 +222,10 @@ def _trigger_sync_cycle(caller: Caller, peer: str | None, direction: str) -> Non
     reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
     caller.show(reply, lambda answer: [cycles_table(answer, direction)])
     if text := describe_failed_cycles(reply, direction):
-        raise CommandError(text, is_told=True)
+        raise CommandError(text, is_reported=True)
     if not reply["peers_synced"]:
         text = f"there are no peers to {direction} with; add one: {_example_link(caller.node)}"
-        raise CommandError(text, is_told=True)
+        raise CommandError(text, is_reported=True)
 
 
 def _example_link(node: Target) -> str:

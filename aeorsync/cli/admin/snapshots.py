@@ -99,7 +99,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
         text = f"not restored: {join_printable(private)}. Restore each with {command}"
-        raise CommandError(text, is_told=True)
+        raise CommandError(text, is_reported=True)
 
 
 def latest_pre_restore(names: Sequence[str]) -> str:

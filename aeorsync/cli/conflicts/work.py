@@ -269,7 +269,7 @@ def _report_failures(failed: _Failed, verb: str = "resolved") -> None:
         text = f"{printable(problem['path'])}: {printable(problem['error'])}"
         say(Text(text, "yellow"), err=True)
     if failed:
-        raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_told=True)
+        raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_reported=True)
 
 
 def _result_lines(node: Target, done: _Resolution, *, dry_run: bool) -> Iterable[Text]:

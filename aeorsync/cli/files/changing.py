@@ -199,7 +199,7 @@ def cp(
             sources, lambda client: _are_there(client, sources), PrivateCheck.PARENTS
         )
         code = Exit.FAILED if is_there else Exit.NOT_FOUND
-        raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_told=True)
+        raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_reported=True)
 
 
 async def _are_there(client: "BaseClient", some: Sequence[ServerPath]) -> bool:
@@ -257,7 +257,7 @@ def rm(
     say_pending([one for one in wanted if fork is None and one.path in gone])
     if failed:
         text = f"{count(len(failed), 'path')} not deleted: {join_printable(failed)}"
-        raise CommandError(text, is_told=True)
+        raise CommandError(text, is_reported=True)
 
 
 async def _delete(

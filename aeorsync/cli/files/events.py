@@ -116,7 +116,7 @@ def trigger(
     report = run_with_client(caller.node, ask)
     caller.show(report, lambda answer: [cycles_table(answer, direction)])
     if text := describe_failed_cycles(report, direction):
-        raise CommandError(text, is_told=True)
+        raise CommandError(text, is_reported=True)
 
 
 def _print_event(event: "Event", *, as_json: bool) -> None:

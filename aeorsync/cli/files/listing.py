@@ -204,7 +204,7 @@ def _require_complete(past: "PastListing") -> None:
         text = f"private folders that have changed since are not listed: {roots}"
         problems.append(f"{text}. List each by its own path")
     if problems:
-        raise CommandError("; ".join(problems), Exit.PROBLEMS, is_told=True)
+        raise CommandError("; ".join(problems), Exit.PROBLEMS, is_reported=True)
 
 
 def require_genuine(entries: "Sequence[Entry]") -> None:
@@ -213,7 +213,7 @@ def require_genuine(entries: "Sequence[Entry]") -> None:
     if forged:
         more = f"; so are {len(forged) - 1:,} more" if len(forged) > 1 else ""
         text = f"{forged[0][0]} is forged: {forged[0][1]}{more}"
-        raise CommandError(text, Exit.PROBLEMS, is_told=True)
+        raise CommandError(text, Exit.PROBLEMS, is_reported=True)
 
 
 def say_entries_json(where: ServerPath, entries: "Sequence[Entry]", *, is_more: bool) -> None:

@@ -140,7 +140,7 @@ def purge(
         if not is_inside:
             say(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
     if entries or done.get("conflicts") or _unfinished_nodes(state):
-        raise CommandError("the purge is not complete", Exit.PROBLEMS, is_told=True)
+        raise CommandError("the purge is not complete", Exit.PROBLEMS, is_reported=True)
 
 
 def _show_status(path: str | None, caller: Caller) -> None:
@@ -157,7 +157,7 @@ def _show_status(path: str | None, caller: Caller) -> None:
         ]
     caller.show(reply, _draw_all)
     if any(map(_unfinished_nodes, reply["items"])):
-        raise CommandError("a purge is not complete", Exit.PROBLEMS, is_told=True)
+        raise CommandError("a purge is not complete", Exit.PROBLEMS, is_reported=True)
 
 
 def _overlap(one: str, other: str) -> bool:

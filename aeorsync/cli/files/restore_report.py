@@ -94,7 +94,7 @@ class RestoreFailures:
         if self:
             paths = count(len(self.on_server) + len(self.on_disk) + len(self.private), "path")
             text = f"the restore of {name_of(where)} is incomplete: {paths} not restored"
-            raise CommandError(text, is_told=True)
+            raise CommandError(text, is_reported=True)
 
 
 def name_of(where: ServerPath) -> str:

@@ -90,7 +90,7 @@ class TransferReport:
             for path, why in self.problems[:_SHOWN]:
                 say(Text(f"{printable(path)}: {printable(why)}", "yellow"), err=True)
             text = f"{count(len(self.problems), 'file')} not {verb}"
-            raise CommandError(text, self.exit_code, is_told=True)
+            raise CommandError(text, self.exit_code, is_reported=True)
 
 
 class ProgressBar:

@@ -243,4 +243,4 @@ def _report(
         say_wrapped(text, printable(shlex.join(command)))
     if remaining:
         text = f"{root} is private, but plaintext remains on a node"
-        raise CommandError(printable(text), Exit.PROBLEMS, is_told=as_json)
+        raise CommandError(printable(text), Exit.PROBLEMS, is_reported=as_json)
