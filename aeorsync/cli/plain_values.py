@@ -16,9 +16,9 @@ _PLAIN: Final = (str, bool, int, list[str])
 class _PassThroughConverter:
     """Converts the values of one parameter, and leaves to typer what is not plain."""
 
-    def __init__(self, wanted: Any, usual: Callable[[Any], Any]) -> None:  # noqa: ANN401
+    def __init__(self, wanted: Any, default_converter: Callable[[Any], Any]) -> None:  # noqa: ANN401
         self._wanted = wanted
-        self._usual = usual
+        self._usual = default_converter
 
     def coerce(self, value: object, param: Any, ctx: Any) -> object:  # noqa: ANN401
         """Return the value that the command gets."""
@@ -34,14 +34,14 @@ class _PassThroughConverter:
 
 def install() -> None:
     """Enable the fast conversion for all commands in this process."""
-    usual: Callable[[Any], Any] | None = getattr(typer.core, "build_runtime_param", None)
-    if usual is None:
+    default_converter: Callable[[Any], Any] | None = getattr(typer.core, "build_runtime_param", None)
+    if default_converter is None:
         # Another version of typer, which converts values elsewhere: slower, with the same result.
         return
 
     def build(wanted: Any) -> Any:  # noqa: ANN401
         return (
-            _PassThroughConverter(wanted, usual) if wanted.annotation in _PLAIN else usual(wanted)
+            _PassThroughConverter(wanted, default_converter) if wanted.annotation in _PLAIN else default_converter(wanted)
         )
 
     typer.core.build_runtime_param = build  # type: ignore[attr-defined, assignment]
