@@ -35,9 +35,9 @@ def run(words: Sequence[str], name: str | None = None) -> int:
         _flush()
     except SystemExit as end:
         # Typer has printed what is wrong with the arguments, and exits.
-        told = getattr(end.__context__, "format_message", None)
-        if told is not None and as_json:
-            _print_json_error(told(), Exit.USAGE)
+        format_message = getattr(end.__context__, "format_message", None)
+        if format_message is not None and as_json:
+            _print_json_error(format_message(), Exit.USAGE)
         raise
     except Exception as error:  # noqa: BLE001  # the top-level handler
         return _report_error(error, as_json=as_json)
@@ -58,9 +58,9 @@ def _report_error(error: Exception, *, as_json: bool) -> int:
     if isinstance(error, AeorError):
         message = error.message
     elif isinstance(error, OSError) and error.errno in _NO_ROOM:
-        place = error.filename or "the output"
+        destination = error.filename or "the output"
         message = (
-            f"{place} cannot be written: {error.strerror}. Free some space, then run the "
+            f"{destination} cannot be written: {error.strerror}. Free some space, then run the "
             "command again"
         )
         if error.filename is None:
