@@ -147,10 +147,10 @@ def _warn_if_in_synced_folder(data: Path) -> Iterator[str]:
 
     with suppress(StartupError, OSError):  # a service has no home
         known = FolderRegistry(app_directory("XDG_STATE_HOME"))
-        for place in dict.fromkeys((data.absolute(), data.resolve())):
-            for _, note in known.containing(place)[:1]:
+        for location in dict.fromkeys((data.absolute(), data.resolve())):
+            for _, note in known.containing(location)[:1]:
                 yield (
-                    f"the data folder {place} is inside the synced folder {note.local}. It is "
+                    f"the data folder {location} is inside the synced folder {note.local}. It is "
                     "excluded from syncing, but older clients upload it, including this "
                     "node's keys. Use -D to choose a location outside the synced folder"
                 )
