@@ -24,12 +24,12 @@ def status(*, caller: Caller) -> None:
     """Show the status of a running node: peers, sync problems and conflicts."""
     reply = caller.request("GET", "/sync/status")
     conflicts = caller.request("GET", "/sync/conflicts")
-    facts = {
+    extra_fields = {
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
-    caller.show({**reply, **facts}, lambda it: _render_status(it, caller.node))
+    caller.show({**reply, **extra_fields}, lambda it: _render_status(it, caller.node))
 
 
 def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
@@ -45,7 +45,7 @@ def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
         *_draw_absence(reply.get("absence"), node),
         *_draw_search(reply.get("search")),
         *_draw_exposed(reply.get("exposed_keys") or [], node),
-        *(Text(f"  {printable(reply[why])}", "red") for why in _TROUBLES if reply.get(why)),
+        *(Text(f"  {printable(reply[field])}", "red") for field in _TROUBLES if reply.get(field)),
         Text(),
     ]
     if reply["peers"]:
@@ -93,8 +93,8 @@ def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
         return []
     gone = " (deleted, but it can be restored)"
     lines = [f"    {printable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys]
-    places = dict.fromkeys(one["folder"] or one["path"] for one in keys)
-    purges = [node_command(node, "purge", place) for place in places]
+    purge_paths = dict.fromkeys(one["folder"] or one["path"] for one in keys)
+    purges = [node_command(node, "purge", path) for path in purge_paths]
     if not any(one["is_valid"] for one in keys):
         return [
             Text("  The synced files contain keys that are not valid for this cluster:", "yellow"),
