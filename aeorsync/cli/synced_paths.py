@@ -52,10 +52,10 @@ def _in_folders(local: Path) -> list[SyncedPath]:
     is_link = os.path.islink(local)  # noqa: PTH114  # does not raise
     is_private = enclosing_private_folder(local.parent if is_link else local) is not None
     found = [
-        SyncedPath(record, note, inside)
-        for record, note in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
-        if note.is_private or not is_private
-        if (inside := _relative(local, Path(note.local))) is not None
+        SyncedPath(record, status, inside)
+        for record, status in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+        if status.is_private or not is_private
+        if (inside := _relative(local, Path(status.local))) is not None
     ]
     return sorted(found, key=lambda one: (len(one.inside.parts), -one.note.last_pass))
 
@@ -92,23 +92,23 @@ def find_local_path(text: str) -> LocalPath | None:
     found = find_synced(text)
     if not found:
         return None
-    local, note = found[0].local, found[0].note
+    local, status = found[0].local, found[0].note
     original = (
-        _conflict_original_path(found[0].inside.as_posix(), note)
+        _conflict_original_path(found[0].inside.as_posix(), status)
         if looks_like_copy(local.name)
         else None
     )
-    path = found[0].path if original is None else f"{note.path.rstrip('/')}/{original}"
-    return LocalPath(local, note, path, is_copy=original is not None)
+    path = found[0].path if original is None else f"{status.path.rstrip('/')}/{original}"
+    return LocalPath(local, status, path, is_copy=original is not None)
 
 
-def _conflict_original_path(inside: str, note: StatusRecord) -> str | None:
+def _conflict_original_path(inside: str, status: StatusRecord) -> str | None:
     """Return the path that a conflict copy belongs to, by the status note or by its name."""
-    for conflict in note.conflicts:
+    for conflict in status.conflicts:
         if inside in conflict.copies:
             return conflict.path
     folder, slash, name = inside.rpartition("/")
-    for other in sorted(Path(note.local, folder).glob("*")):
+    for other in sorted(Path(status.local, folder).glob("*")):
         if not looks_like_copy(other.name) and looks_like_copy_of(name, other.name):
             return f"{folder}{slash}{other.name}"
     return None
