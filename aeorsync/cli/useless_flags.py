@@ -14,7 +14,7 @@ def reject_incompatible_flags(what: str, others: Mapping[str, object]) -> None:
     Raises:
         StartupError: One of these flags was given.
     """
-    said = [name for name, value in others.items() if value not in (None, False, [])]
-    if said:
-        text = f"{what} cannot be combined with {' or '.join(said)}; nothing was done"
+    given = [name for name, value in others.items() if value not in (None, False, [])]
+    if given:
+        text = f"{what} cannot be combined with {' or '.join(given)}; nothing was done"
         raise StartupError(text, Exit.USAGE)
