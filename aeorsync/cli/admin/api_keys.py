@@ -96,33 +96,33 @@ def create(
     The new key never has more permissions than the key that creates it. A key without rules has
     all of its user's permissions. For root that means full access, so confirm with --root.
     """
-    stated = rules.stated() or []
-    if root and (stated or user is not None):
+    api_rules = rules.stated() or []
+    if root and (api_rules or user is not None):
         raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node
-    is_asked = not (stated or user is not None or root) and sys.stdin.isatty()
-    if (root or is_asked) and _list_all_users_keys(node) is not None:
+    should_confirm = not (api_rules or user is not None or root) and sys.stdin.isatty()
+    if (root or should_confirm) and _list_all_users_keys(node) is not None:
         question = (
             "Without --read, --write or another rule, the key has full access. Create a root key?"
         )
         confirm(question, is_agreed=root)
     elif root:
         raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
-    body: dict[str, Any] = {"rules": stated}
+    body: dict[str, Any] = {"rules": api_rules}
     if label is not None:
         body["label"] = label
     if days is not None:
         body["expires_in_days"] = days
     if user is not None:
         body["user_id"] = user_id(node, user)
-    made = caller.request("POST", "/auth/keys", body)
-    caller.show(made, _draw_made)
-    for text in made.get("warnings", ()):
+    created = caller.request("POST", "/auth/keys", body)
+    caller.show(created, _draw_made)
+    for text in created.get("warnings", ()):
         say(Text(printable(f"warning: {text}")), err=True)
-    warn_of_unmatched_denials(node, stated)
-    if _is_root_key(made) and not (root or is_asked):
+    warn_of_unmatched_denials(node, api_rules)
+    if _is_root_key(created) and not (root or should_confirm):
         text = "warning: a root key was created because no rule was given; pass --root to confirm"
-        undo = node_command(node, "keys", "revoke", made["key_id"])
+        undo = node_command(node, "keys", "revoke", created["key_id"])
         say(Text(f"{text}. To revoke it: {undo}"), err=True)
 
 
@@ -183,9 +183,9 @@ def _draw_made(reply: Reply) -> list[RenderableType]:
     return parts
 
 
-def _is_root_key(made: Reply) -> bool:
+def _is_root_key(key: Reply) -> bool:
     """Whether a new key belongs to root and has no rules."""
-    return made["user_id"] == _ROOT and not made["rules"]
+    return key["user_id"] == _ROOT and not key["rules"]
 
 
 def _list_all_users_keys(node: Target) -> Reply | None:
@@ -234,20 +234,20 @@ def _state(key: dict[str, Any], now: int) -> str:
 
 
 def _table(keys: list[dict[str, Any]], now: int) -> Table:
-    made = table("KEY", "USER", "UNTIL", "MAY", whole={"KEY", "UNTIL"})
+    rows = table("KEY", "USER", "UNTIL", "MAY", whole={"KEY", "UNTIL"})
     for one in keys:
         name = Text(str(one["label"] or "-"), "bold")
         if one["is_current"]:
             name.append(" (this one)", "green")
         state = _state(one, now)
         until = _format_date(one["expires_at"]) if state == "works" else state
-        made.add_row(
+        rows.add_row(
             name.append(f"\n{one['key_id']}", "not bold"),
             Text(str(one["username"] or "(deleted)")),
             Text(until, "" if state == "works" else "red"),
             Text(_format_permissions(one)),
         )
-    return made
+    return rows
 
 
 def _format_permissions(key: dict[str, Any]) -> str:
