@@ -45,24 +45,24 @@ def console(
     """
     node = Server(url, key, profile).node
     try:
-        made = send_request(node, "POST", "/console/links")
+        created = send_request(node, "POST", "/console/links")
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise
         text = f"{node.url} has no web console: the console is disabled, or the node is too old"
         raise CommandError(text, Exit.NOT_FOUND) from error
-    link = link_to(node.url, made["url"])
+    link = link_to(node.url, created["url"])
     if as_json:
-        say_json({**made, "url": link})
+        say_json({**created, "url": link})
         return
     say(Text(link))
     if "#" in link:
-        say(Text(f"single-use sign-in link, valid until {format_time(made['expires_at'])}", "dim"))
+        say(Text(f"single-use sign-in link, valid until {format_time(created['expires_at'])}", "dim"))
     if has_display() and not no_open:
         typer.launch(link)
 
 
-def link_to(url: str, made: str) -> str:
+def link_to(url: str, link: str) -> str:
     """Return a console link that a node created, using the address that reaches the node."""
     # The node may not know that address.
-    return f"{url}/console/{''.join(printable(made).partition('#')[1:])}"
+    return f"{url}/console/{''.join(printable(link).partition('#')[1:])}"
