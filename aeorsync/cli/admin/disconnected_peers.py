@@ -17,13 +17,13 @@ def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> N
     """
     # The change itself has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):
-        links = send_request(node, "GET", "/sync/peers")["items"]
-        peers = (one for one in links if one["node_id"] != besides)
-        away = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
-        if away:
+        connections = send_request(node, "GET", "/sync/peers")["items"]
+        peers = (one for one in connections if one["node_id"] != besides)
+        disconnected = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
+        if disconnected:
             text = (
                 "warning: this node is not connected to "
-                f"{join_printable(map(peer_name, away))}. The change takes effect there only "
+                f"{join_printable(map(peer_name, disconnected))}. The change takes effect there only "
                 "after the nodes have synced"
             )
             say(Text(text, "yellow"), err=True)
