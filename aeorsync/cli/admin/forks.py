@@ -64,10 +64,10 @@ def create(
     caller: Caller,
 ) -> None:
     """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
-    made = run_with_client(caller.node, lambda client: client.fork(name, base))
-    called = printable(made.name)
+    created = run_with_client(caller.node, lambda client: client.fork(name, base))
+    called = printable(created.name)
     text = f"created fork {called}; try changes in it with --fork {called}"
-    caller.show(_plain(made), lambda _: [Text(text)])
+    caller.show(_plain(created), lambda _: [Text(text)])
 
 
 @fork.command("changes")
