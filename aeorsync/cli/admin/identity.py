@@ -97,9 +97,9 @@ def export_key(
     except OSError as error:
         text = f"{target} cannot be written: {error.strerror}"
         raise StartupError(text, Exit.FAILED) from error
-    facts = {"written": str(target), "fingerprint": key.fingerprint}
+    result = {"written": str(target), "fingerprint": key.fingerprint}
     text = f"the signing key {key.fingerprint} is in {target}; keep it safe"
-    typer.echo(json.dumps(facts) if as_json else text)
+    typer.echo(json.dumps(result) if as_json else text)
 
 
 @key.command("import")
@@ -199,7 +199,7 @@ def leave(
         confirm("\n".join((*lines, question)), is_agreed=yes)
         new = make_standalone(folder, repository).fingerprint
         has, now = contents_of_cluster(repository), repository.head.node
-    facts = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
+    result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
     quoted = shlex.quote(str(data))
     text = _LEFT.format(
         data=data, quoted=quoted, old=old, new=new, has=str(has) or "no files", node=node
@@ -208,7 +208,7 @@ def leave(
         text += (
             "\nIf it has an identity file, start it without --auth: that key is the old cluster's."
         )
-    typer.echo(json.dumps(facts) if as_json else text)
+    typer.echo(json.dumps(result) if as_json else text)
 
 
 @commands.command("emergency-reset")
