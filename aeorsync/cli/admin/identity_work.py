@@ -44,21 +44,21 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     """
     log.set_up("pretty")  # else warnings of the stores would go to standard output
     folder, file = DataFolder(settings.data), settings.identity_file
-    place = folder.path if file is None else file
+    location = folder.path if file is None else file
     with _lock_stopped_node(settings, folder) as repository:
         old = _present_key(folder, file)
         if old == key and (repository is None or is_expected(repository, key)):
-            text = f"{place} has the signing key {key.fingerprint} already; nothing was changed"
-            facts = {"fingerprint": key.fingerprint, "replaced": False}
-            show(facts, lambda _: [Text(text)], as_json=as_json)
+            text = f"{location} has the signing key {key.fingerprint} already; nothing was changed"
+            result = {"fingerprint": key.fingerprint, "replaced": False}
+            show(result, lambda _: [Text(text)], as_json=as_json)
             return
-        meaning = (
+        consequences = (
             "" if is_agreed or repository is None else _describe_consequences(repository, key)
         )
-        if old is not None or meaning:
+        if old is not None or consequences:
             known = "(missing)" if old is None else old.fingerprint
             confirm(
-                f"{meaning}Replace the signing key {known} of {place} with {key.fingerprint}? "
+                f"{consequences}Replace the signing key {known} of {location} with {key.fingerprint}? "
                 "All tokens, ETags and bases it signed become invalid.",
                 is_agreed=is_agreed,
             )
@@ -72,20 +72,20 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
         else:
             root_key = _into_identity(file, key)
         if repository is not None:
-            bind_key(repository, key, place)
+            bind_key(repository, key, location)
             stay_joined(repository, key)
-    text = f"{place} has the signing key {key.fingerprint} now"
+    text = f"{location} has the signing key {key.fingerprint} now"
     if old is not None:
         text += (
             f"; {old.fingerprint} was removed. No longer valid: tokens (log in again), ETags "
             "and bases (read the files again), connections to nodes with another key (import "
             "the key there, too)"
         )
-    facts = {"fingerprint": key.fingerprint, "replaced": old is not None}
+    result = {"fingerprint": key.fingerprint, "replaced": old is not None}
     if root_key is not None:
-        facts["root_key"] = root_key
+        result["root_key"] = root_key
         text += f"\nRoot key of {file}, shown only this once. Keep it safe:\n  {root_key}"
-    show(facts, lambda _: [Text(text)], as_json=as_json)
+    show(result, lambda _: [Text(text)], as_json=as_json)
 
 
 def _present_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
