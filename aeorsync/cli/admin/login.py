@@ -155,23 +155,23 @@ def _version_of(node: Target) -> str:
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise
-        said = (
+        problem = (
             f"rejected this key: {error_text(error.__cause__)}" if node.key else "requires a key"
         )
         text = (
-            f"{node.url} {said}; nothing was stored. A node prints its root key, or the path "
+            f"{node.url} {problem}; nothing was stored. A node prints its root key, or the path "
             "of the key file, on first start. Use aeorsync keys create for additional keys"
         )
         raise CommandError(text, error.exit_code) from error
 
 
-def _set_aside(taken: str, new: Target) -> None:
+def _set_aside(replaced_name: str, new: Target) -> None:
     """Keep a login under another name if it is for another server.
 
     Its key may be stored nowhere else, and folders may be synced with it.
     """
     profiles = Profiles.find()
-    old = profiles.get(taken)
+    old = profiles.get(replaced_name)
     if old is None or old.url == new.url:
         return
     from aeorsync.config import folders  # noqa: PLC0415  # loads much
@@ -179,10 +179,10 @@ def _set_aside(taken: str, new: Target) -> None:
     is_needed = old.key not in {None, new.key}
     with suppress(StartupError):
         listed = folders.load_if_exists(folders.find(None))
-        is_needed |= any((one.remote.url, one.profile) == (old.url, taken) for one in listed)
+        is_needed |= any((one.remote.url, one.profile) == (old.url, replaced_name) for one in listed)
     if not is_needed:
         return
-    copies = [name for name in profiles.names_of(old.url, old.key) if name != taken]
+    copies = [name for name in profiles.names_of(old.url, old.key) if name != replaced_name]
     name = copies[0] if copies else profiles.unused_name(urlsplit(old.url).hostname or "node")
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
     say(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
