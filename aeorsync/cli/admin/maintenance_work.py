@@ -41,9 +41,9 @@ _ID: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
     """Remove unreferenced chunks and tree nodes to free disk space."""
-    with _open_repository(data) as repository, shown_progress(as_json=as_json) as tell:
+    with _open_repository(data) as repository, shown_progress(as_json=as_json) as report_progress:
         collector = Collector(repository, SystemClock())
-        found = collector.run(dry_run=dry_run, deleted=deleted, progress=tell)
+        found = collector.run(dry_run=dry_run, deleted=deleted, progress=report_progress)
     if as_json:
         say_json({**asdict(found), "dry_run": dry_run})
     else:
@@ -52,8 +52,8 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
 
 def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     """Check every chunk, every tree node and every file; list damage path by path."""
-    with _open_repository(data) as repository, shown_progress(as_json=as_json) as tell:
-        found = verify_store(repository, tell, repair=repair)
+    with _open_repository(data) as repository, shown_progress(as_json=as_json) as report_progress:
+        found = verify_store(repository, report_progress, repair=repair)
     if as_json:
         say_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
@@ -66,14 +66,14 @@ def export(
     file: Path, data: str | None, *, snapshot: str | None, base: str | None, as_json: bool
 ) -> None:
     """Write everything, or a snapshot, with the history of conflicts into one new file."""
-    with _open_repository(data) as repository, shown_progress(as_json=as_json) as tell:
+    with _open_repository(data) as repository, shown_progress(as_json=as_json) as report_progress:
         done = export_tree(
             repository,
             file,
             now_ms=SystemClock().now_ms(),
             snapshot=snapshot,
             base=base,
-            progress=tell,
+            progress=report_progress,
         )
     if as_json:
         say_json({**asdict(done), "file": str(file)})
@@ -95,12 +95,12 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         raise StartupError(f"{file} cannot be read: {error.strerror}", Exit.USAGE) from error
     with (
         _open_repository(data, importing=True) as repository,
-        shown_progress(as_json=as_json) as tell,
+        shown_progress(as_json=as_json) as report_progress,
     ):
-        done = import_archive(repository, file, system=system, progress=tell)
+        done = import_archive(repository, file, system=system, progress=report_progress)
     if as_json:
-        facts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}
-        say_json({**facts, "conflicts": done.conflicts, "file": str(file)})
+        counts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}
+        say_json({**counts, "conflicts": done.conflicts, "file": str(file)})
         return
     _print(f"{done.entries} entries in the file, {done.changed} of them new to this node")
     if done.conflicts:
