@@ -30,7 +30,7 @@ from aeorsync.storage.transfer.moving import Move, require_source
 def to_shared(settings: Settings, *, as_json: bool) -> None:
     """Move the data of a node from its folder into the database and the bucket."""
     log.set_up("pretty")  # else warnings of the stores would go to standard output
-    place, file = _require_shared_storage(settings)
+    storage, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
     folder.check_initialized()
     if folder.granted() is not None:
@@ -40,24 +40,24 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
         with closing(_open(folder)) as source:
             require_source(source)
             key = _signing_key(folder, file, source)
-            with closing(open_shared_store(place)) as target:
+            with closing(open_shared_store(storage)) as target:
                 work = Move(source, target)
                 root_key = _make_identity(file, key)
                 with _show_root_key_once(file, root_key, as_json=as_json):
-                    with shown_progress(as_json=as_json) as tell:
-                        work.copy(_describe_folder(folder), tell)
+                    with shown_progress(as_json=as_json) as report_progress:
+                        work.copy(_describe_folder(folder), report_progress)
                     work.finish()
         lock = FolderLock(folder.path)
         try:
-            folder.give_up(_name(place))
+            folder.give_up(_name(storage))
         finally:
             lock.release()
     if as_json:
-        say_json({"from": _describe_folder(folder), "to": _name(place), "root_key": root_key})
+        say_json({"from": _describe_folder(folder), "to": _name(storage), "root_key": root_key})
         return
-    say(Text(f"The data of {folder.path} is in {_name(place)} now."))
+    say(Text(f"The data of {folder.path} is in {_name(storage)} now."))
     say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
-    words = ("--postgres", place.postgres, "--s3", _url(place), "--auth", f"file://{file}")
+    words = ("--postgres", storage.postgres, "--s3", _url(storage), "--auth", f"file://{file}")
     say(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
     say(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
 
@@ -65,25 +65,25 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
 def to_folder(settings: Settings, *, as_json: bool) -> None:
     """Move the data of a node from the database and the bucket into a new folder."""
     log.set_up("pretty")
-    place, file = _require_shared_storage(settings)
+    storage, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
     folder.check()
     identity = read_identity(file)
     if identity is None:
         raise StartupError(f"the node's identity file {file} does not exist", Exit.CONFIG)
     key = SigningKey.from_text(identity.signing_key)
-    with _map_exit_codes(), closing(open_shared_store(place)) as source:
+    with _map_exit_codes(), closing(open_shared_store(storage)) as source:
         require_source(source)
         _check_key(source, key, file)
         folder.make()
         with closing(_open(folder)) as target:
             work = Move(source, target)
             folder.save_signing_key(key)
-            with shown_progress(as_json=as_json) as tell:
-                work.copy(_name(place), tell)
+            with shown_progress(as_json=as_json) as report_progress:
+                work.copy(_name(storage), report_progress)
             work.finish(lambda: GONE.write(source, _describe_folder(folder)))
     if as_json:
-        say_json({"from": _name(place), "to": _describe_folder(folder)})
+        say_json({"from": _name(storage), "to": _describe_folder(folder)})
         return
     say(Text(f"The data is in {folder.path} now. Start the node:"))
     say(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))
@@ -169,9 +169,9 @@ def _describe_folder(folder: DataFolder) -> str:
     return f"{folder.path.absolute()} on {socket.gethostname()}"
 
 
-def _name(place: SharedPlace) -> str:
-    return f"PostgreSQL ({place.postgres}) and {_url(place)}"
+def _name(storage: SharedPlace) -> str:
+    return f"PostgreSQL ({storage.postgres}) and {_url(storage)}"
 
 
-def _url(place: SharedPlace) -> str:
-    return "/".join(filter(None, (place.endpoint, place.bucket, place.prefix)))
+def _url(storage: SharedPlace) -> str:
+    return "/".join(filter(None, (storage.endpoint, storage.bucket, storage.prefix)))
