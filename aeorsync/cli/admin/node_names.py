@@ -21,11 +21,11 @@ _LIST_OF: Final = {
 _DEADLINE_S: Final = 3.0
 
 
-def find_node(node: Target, name: str, among: str = PEERS) -> Reply:
+def find_node(node: Target, name: str, route: str = PEERS) -> Reply:
     """Return the peer or member that the user named."""
-    nodes = [one for one in send_request(node, "GET", among)["items"] if not one.get("removed_at")]
+    nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
-    kind, command = _LIST_OF[among]
+    kind, command = _LIST_OF[route]
     for field in _FIELDS:
         found = [one for one in nodes if one.get(field) and wanted in _spellings(one, field)]
         if len(found) == 1:
@@ -52,9 +52,9 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
     return _complete_node_names(context, incomplete, MEMBERS)
 
 
-def _complete_node_names(context: typer.Context, incomplete: str, among: str) -> list[str]:
+def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        nodes = send_request(server_of(context), "GET", among, deadline_s=_DEADLINE_S)["items"]
+        nodes = send_request(server_of(context), "GET", route, deadline_s=_DEADLINE_S)["items"]
     except (AeorError, OSError):
         return []
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)
