@@ -104,7 +104,7 @@ class PeerOptions:
 
     def given(self) -> dict[str, Any]:
         """Return the options that were given, keyed by their API field names."""
-        terms = {
+        options = {
             "label": self.label,
             "sync_paths": _globs("--path", self.path),
             "excludes": _globs("--exclude", self.exclude),
@@ -113,7 +113,7 @@ class PeerOptions:
             "compression": self.compression,
             "bandwidth_limit": _read_bandwidth_limit(self.bandwidth_limit),
         }
-        found = {name: value for name, value in terms.items() if value is not None}
+        found = {name: value for name, value in options.items() if value is not None}
         return found | {name: None for name in _INHERITED_FIELDS if found.get(name) == _DEFAULT}
 
 
@@ -131,7 +131,7 @@ def list_peers(*, caller: Caller) -> None:
     none = Text(f"No peers. To add one: {_example_link(caller.node)}", "dim")
     caller.show(
         caller.request("GET", "/sync/peers"),
-        lambda answer: [peers_table(answer["items"]) if answer["items"] else none],
+        lambda response: [peers_table(response["items"]) if response["items"] else none],
     )
 
 
@@ -149,11 +149,11 @@ def add(
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
-def add_peer(caller: Caller, address: str, terms: PeerOptions) -> Reply:
+def add_peer(caller: Caller, address: str, options: PeerOptions) -> Reply:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
-    return caller.request("POST", "/sync/peers", {"address": address, **terms.given()})
+    return caller.request("POST", "/sync/peers", {"address": address, **options.given()})
 
 
 @peers.command("set", epilog=EPILOG)
@@ -168,17 +168,17 @@ def change(
     body = terms.given() | ({} if address is None else {"address": address})
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
-    place = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
-    caller.show(caller.request("PATCH", place, body), lambda peer: [peers_table([peer])])
+    url_path = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
+    caller.show(caller.request("PATCH", url_path, body), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
 @peers.command("remove")
 def remove(peer: NodeArgument, *, caller: Caller) -> None:
     """Remove a peer connection. Both nodes keep their files."""
-    was = find_node(caller.node, peer)
-    reply = caller.request("DELETE", f"/sync/peers/{was['node_id']}")
-    caller.show(reply, lambda answer: _draw_removal(answer, _readd_command(caller.node, was)))
+    removed = find_node(caller.node, peer)
+    reply = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
+    caller.show(reply, lambda response: _draw_removal(response, _readd_command(caller.node, removed)))
 
 
 @peers.command("decide")
@@ -220,7 +220,7 @@ def _trigger_sync_cycle(caller: Caller, peer: str | None, direction: str) -> Non
     if peer is not None:
         query["peer"] = find_node(caller.node, peer)["node_id"]
     reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
-    caller.show(reply, lambda answer: [cycles_table(answer, direction)])
+    caller.show(reply, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(reply, direction):
         raise CommandError(text, is_reported=True)
     if not reply["peers_synced"]:
@@ -249,14 +249,14 @@ def _globs(flag: str, given: list[str] | None) -> list[str] | None:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 
 
-def _draw_removal(reply: Reply, again: str) -> list[RenderableType]:
+def _draw_removal(reply: Reply, readd_command: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
         reason = reply.get("reason") or "it does not respond"
         lines.append(
             Text(f"the peer was not notified ({reason}); remove this node there, too", "yellow")
         )
-    return [*lines, Text("to restore the connection:"), Text(f"    {again}", "cyan")]
+    return [*lines, Text("to restore the connection:"), Text(f"    {readd_command}", "cyan")]
 
 
 def _readd_command(node: Target, peer: Reply) -> str:
