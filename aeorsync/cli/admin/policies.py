@@ -105,14 +105,14 @@ def change(
     caller: Caller,
 ) -> None:
     """Set a folder's policy. Omitted options are unchanged; pass none to clear one."""
-    said = {
+    given = {
         "conflicts": conflicts,
         "consistency": consistency,
         "copies": copies,
         "keep_versions": keep_versions,
     }
     body: dict[str, Any] = {
-        name: None if text == _NOTHING else text for name, text in said.items() if text is not None
+        name: None if text == _NOTHING else text for name, text in given.items() if text is not None
     }
     if writers is not None:
         body["writers"] = _names(writers, "list the nodes that may write, or specify all")
