@@ -132,9 +132,9 @@ def share(
     what = resolve_path(path, caller)
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with explaining_unsynced(what):
-        made = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
-    caller.show({name: made[name] for name in _MADE}, _draw_made)
-    for text in made.get("warnings", ()):
+        created = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
+    caller.show({name: created[name] for name in _MADE}, _draw_made)
+    for text in created.get("warnings", ()):
         say(Text(printable(text), "yellow"), err=True)
 
 
@@ -163,12 +163,12 @@ def _item(key: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _draw_made(made: Reply) -> list[RenderableType]:
-    does = "upload files" if made["hand_in"] else "view and download"
-    line = Text(str(made["url"]), "bold").append(
-        f"     {does}, until {_format_day(made['expires_at'])}", "not bold"
+def _draw_made(created: Reply) -> list[RenderableType]:
+    does = "upload files" if created["hand_in"] else "view and download"
+    line = Text(str(created["url"]), "bold").append(
+        f"     {does}, until {_format_day(created['expires_at'])}", "not bold"
     )
-    where = _describe_reachability(str(made["url"]))
+    where = _describe_reachability(str(created["url"]))
     text = f"It works only {where}."
     if where == _HERE:
         text += (
