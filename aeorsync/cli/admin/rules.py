@@ -60,18 +60,18 @@ class Rules:
         """Return the API rules for these options, or None if no option was given."""
         if self == Rules():
             return None
-        stated = [_parse_raw_rule(text) for text in self.rule or ()]
+        api_rules = [_parse_raw_rule(text) for text in self.rule or ()]
         words = [(_NOTHING, self.deny), (_READ, self.read), (_WRITE, self.write)]
-        placed = [(_names(path), flags) for flags, paths in words for path in paths or ()]
+        path_rules = [(_names(path), flags) for flags, paths in words for path in paths or ()]
         # The sort is stable, so for equal paths the stricter option comes first.
-        for names, flags in sorted(placed, key=lambda one: -len(one[0])):
-            stated += [{glob: may} for glob, may in rules_inside(names, flags)]
-        return stated
+        for names, flags in sorted(path_rules, key=lambda one: -len(one[0])):
+            api_rules += [{glob: permitted} for glob, permitted in rules_inside(names, flags)]
+        return api_rules
 
 
-def warn_of_unmatched_denials(node: Target, stated: Sequence[Mapping[str, str]] | None) -> None:
+def warn_of_unmatched_denials(node: Target, api_rules: Sequence[Mapping[str, str]] | None) -> None:
     """Warn of each rule that denies a path which the node does not have."""
-    denied = (glob for rule in stated or () for glob, flags in rule.items() if flags == _NOTHING)
+    denied = (glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NOTHING)
     warn_of_unmatched(node, "the denial", denied)
 
 
