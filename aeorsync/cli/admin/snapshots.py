@@ -93,8 +93,8 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Call
         # In this field the server looks for an id first, and then for a name.
         reply = caller.request("POST", "/versions/restore", {"name": snapshot}, deadline_s=_LONG_S)
     else:
-        place = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
-        reply = caller.request("POST", place, {"snapshot": snapshot}, deadline_s=_LONG_S)
+        url_path = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
+        reply = caller.request("POST", url_path, {"snapshot": snapshot}, deadline_s=_LONG_S)
     caller.show(reply, _draw_restored)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
@@ -106,8 +106,8 @@ def latest_pre_restore(names: Sequence[str]) -> str:
     """Return the snapshot that `PRE_RESTORE` means, of some names, oldest first."""
     if PRE_RESTORE in names:
         return PRE_RESTORE
-    if made := [name for name in names if name.startswith(f"{PRE_RESTORE} ")]:
-        return made[-1]
+    if matching := [name for name in names if name.startswith(f"{PRE_RESTORE} ")]:
+        return matching[-1]
     raise CommandError(
         f"there is no snapshot {PRE_RESTORE}: only a restore from a snapshot creates one. To "
         "undo another restore, run the command that it printed, or find the time with "
