@@ -154,8 +154,8 @@ def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
     if isinstance(error, UntrustedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     parts = urlsplit(url)
-    place = f"{parts.hostname}:{parts.port or PORT}"
-    text = f"No response from {place}. Is that machine on, and in this network?"
+    host_and_port = f"{parts.hostname}:{parts.port or PORT}"
+    text = f"No response from {host_and_port}. Is that machine on, and in this network?"
     return CommandError(text, Exit.NODE_UNREACHABLE)
 
 
