@@ -64,7 +64,7 @@ def list_users(*, caller: Caller) -> None:
     )
     caller.show(
         caller.request("GET", "/system/users"),
-        lambda answer: [_table(answer["items"]) if answer["items"] else none],
+        lambda response: [_table(response["items"]) if response["items"] else none],
     )
 
 
@@ -86,15 +86,15 @@ def add(
     body = {"username": name, **_request_fields(notes, rules.stated())}
     reply = caller.request("POST", "/system/users", body)
     if with_key is not None:
-        asked = {"label": with_key, "user_id": reply["user_id"]}
+        key_request = {"label": with_key, "user_id": reply["user_id"]}
         try:
-            reply["key"] = caller.request("POST", "/auth/keys", asked)
+            reply["key"] = caller.request("POST", "/auth/keys", key_request)
         except CommandError as error:
             text = f"user {name} was created, but without a key: {error.message}. To create one:"
             raise CommandError(
                 f"{text} {_key_command(caller.node, name)}", error.exit_code
             ) from error
-    caller.show(reply, lambda answer: _draw_added(answer, caller.node))
+    caller.show(reply, lambda response: _draw_added(response, caller.node))
     warn_of_unmatched_denials(caller.node, rules.stated())
 
 
@@ -118,20 +118,20 @@ def change(
 ) -> None:
     """Change a user. Any rules given replace all existing rules."""
     node = caller.node
-    stated = rules.stated()
+    api_rules = rules.stated()
     if no_rules:
-        if stated is not None:
+        if api_rules is not None:
             raise CommandError("give rules, or --no-rules, not both", Exit.USAGE)
-        stated = []
-    body = _request_fields(notes, stated)
+        api_rules = []
+    body = _request_fields(notes, api_rules)
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     reply = caller.request("PATCH", f"/system/users/{user_id(node, user)}", body)
-    caller.show(reply, lambda answer: [_table([answer])])
-    warn_of_unmatched_denials(node, stated)
-    if enable is False or stated:
+    caller.show(reply, lambda response: [_table([response])])
+    warn_of_unmatched_denials(node, api_rules)
+    if enable is False or api_rules:
         warn_of_disconnected_peers(node)
 
 
@@ -161,16 +161,16 @@ def user_id(node: Target, name: str) -> str:
     raise CommandError(f"there is no user {name}; see aeorsync users list", Exit.NOT_FOUND)
 
 
-def _request_fields(notes: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, Any]:
+def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, Any]:
     """Return the options that were given, keyed by their API field names."""
-    terms: dict[str, Any] = {}
-    if notes.email is not None:
-        terms["email"] = notes.email or None
-    if notes.tag is not None:
-        terms["tags"] = [one for one in notes.tag if one]
+    fields: dict[str, Any] = {}
+    if details.email is not None:
+        fields["email"] = details.email or None
+    if details.tag is not None:
+        fields["tags"] = [one for one in details.tag if one]
     if rules is not None:
-        terms["rules"] = rules
-    return terms
+        fields["rules"] = rules
+    return fields
 
 
 def _key_command(node: Target, user: str) -> str:
@@ -179,8 +179,8 @@ def _key_command(node: Target, user: str) -> str:
 
 def _draw_added(reply: Reply, node: Target) -> list[RenderableType]:
     parts: list[RenderableType] = [_table([reply])]
-    made = reply.get("key")
-    if made is None:
+    key = reply.get("key")
+    if key is None:
         if not reply["rules"]:
             text = "nothing is granted yet: keys without rules of their own can do nothing"
             parts.append(Text(text, "yellow"))
@@ -189,11 +189,11 @@ def _draw_added(reply: Reply, node: Target) -> list[RenderableType]:
     if not reply["rules"]:
         grant = node_command(node, "users", "set", reply["username"], "--write", "PATH")
         parts.append(Text(f"but nothing is granted yet: {grant}", "yellow"))
-    return [*parts, Text(str(made["key"]), "bold"), Text("shown only once: keep it safe")]
+    return [*parts, Text(str(key["key"]), "bold"), Text("shown only once: keep it safe")]
 
 
 def _table(users: list[dict[str, Any]]) -> Table:
-    made = table("USER", "STATE", "MAY", whole={"USER"})
+    rows = table("USER", "STATE", "MAY", whole={"USER"})
     for one in users:
         name = Text(str(one["username"]), "bold")
         if one["is_duplicate"]:
@@ -202,7 +202,7 @@ def _table(users: list[dict[str, Any]]) -> Table:
         for note in filter(None, notes):
             name.append(f"\n{note}", "not bold")
         lists = [one["rules"], *one["bounds"]]
-        may = "\nand within\n".join(map(format_rules, filter(None, lists)))
+        permissions = "\nand within\n".join(map(format_rules, filter(None, lists)))
         state = Text("active", "green") if one["is_active"] else Text("disabled", "red")
-        made.add_row(name, state, Text(may or "set by each key's rules"))
-    return made
+        rows.add_row(name, state, Text(permissions or "set by each key's rules"))
+    return rows
