@@ -144,14 +144,14 @@ def join(
 def info(*, caller: Caller) -> None:
     """Show a node's name, id, address and cluster."""
     status = caller.request("GET", "/sync/status")
-    facts = {
+    details = {
         "node_id": status["node_id"],
         "name": status.get("name"),
         "address": status.get("address") or caller.node.url,
         "cluster": status.get("cluster"),
         "version": status["version"],
     }
-    caller.show(facts, _draw_identity)
+    caller.show(details, _draw_identity)
 
 
 @cluster.command("remove")
@@ -251,8 +251,8 @@ def set_role(
     if role not in _ROLES:
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     member = find_node(caller.node, name, MEMBERS)
-    terms = {"replica_only": _ROLES[role]}
-    reply = caller.request("PATCH", f"{MEMBERS}/{member['node_id']}", terms)
+    body = {"replica_only": _ROLES[role]}
+    reply = caller.request("PATCH", f"{MEMBERS}/{member['node_id']}", body)
     effect = "only receives changes" if _ROLES[role] else "sends and receives changes"
     lines = [Text(f"{printable(name)} {effect}")]
     if _ROLES[role]:
@@ -293,11 +293,11 @@ def push_config(
     caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
 
 
-def _draw_identity(facts: Reply) -> list[RenderableType]:
+def _draw_identity(details: Reply) -> list[RenderableType]:
     rows = [
-        ("node", f"{facts['name'] or ''} {facts['node_id']}".strip()),
-        ("address", facts["address"]),
-        ("cluster", facts["cluster"] or "unknown: the node is too old"),
+        ("node", f"{details['name'] or ''} {details['node_id']}".strip()),
+        ("address", details["address"]),
+        ("cluster", details["cluster"] or "unknown: the node is too old"),
     ]
     lines: list[RenderableType] = [
         Text.assemble((f"{word:<9}", "dim"), text) for word, text in rows
@@ -308,7 +308,7 @@ def _draw_identity(facts: Reply) -> list[RenderableType]:
             "All nodes of a cluster show the same cluster id. To join it, run on the new node:",
             "dim",
         ),
-        Text(f"  aeorsync cluster join {facts['address']}", "cyan"),
+        Text(f"  aeorsync cluster join {details['address']}", "cyan"),
     ]
 
 
@@ -333,9 +333,9 @@ def _url(address: str, node: Target) -> str:
     )
 
 
-def _draw_joined(reply: Reply, asked: str, other: str) -> list[RenderableType]:
+def _draw_joined(reply: Reply, requested: str, other: str) -> list[RenderableType]:
     """Render who joined whom: of two nodes, one that is alone joins the other."""
-    joined, host = (asked, other) if reply["is_restarting"] else (other, asked)
+    joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
     if Profiles.find().ca_fingerprint_of(joined) not in {
         None,
