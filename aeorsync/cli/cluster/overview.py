@@ -78,17 +78,17 @@ def fetch_overview(node: Target) -> Reply:
 
 def _consistency_levels(status: Reply, policies: list[Reply]) -> list[str]:
     """Return the consistency levels set by the node and by folder policies."""
-    said = {status.get("consistency"), *(one["consistency"] for one in policies)}
-    return sorted(map(str, said - {None}))
+    levels = {status.get("consistency"), *(one["consistency"] for one in policies)}
+    return sorted(map(str, levels - {None}))
 
 
 def find_folders_without_writers(members: list[Reply], policies: list[Reply]) -> list[Reply]:
     """Return the folders whose writers were all removed, so no node replicates them."""
-    there = {one["node_id"] for one in members if not one["removed_at"]}
+    member_ids = {one["node_id"] for one in members if not one["removed_at"]}
     return [
         {"path": one["path"], "writers": one["writer_names"]}
         for one in policies
-        if one["writers"] and not there.intersection(one["writers"])
+        if one["writers"] and not member_ids.intersection(one["writers"])
     ]
 
 
@@ -107,48 +107,48 @@ def _placement_by_node(node: Target, placement: Reply) -> Placed:
     return found
 
 
-def nodes(status: Reply, members: list[Reply], placed: Placed | None = None) -> list[Reply]:
+def nodes(status: Reply, members: list[Reply], placement: Placed | None = None) -> list[Reply]:
     """Return all nodes: this node first, then its peers, then the other members."""
-    links = {peer["node_id"]: peer for peer in status["peers"]}
+    connections = {peer["node_id"]: peer for peer in status["peers"]}
     known = {one["node_id"]: one for one in members if not one["removed_at"]}
     member_ids = {*known, status["node_id"]}
     own = {"label": None, "address": status.get("address")}
     own |= known.pop(status["node_id"], {}) | {"name": status.get("name")}
     found = [_node(own | {"node_id": status["node_id"]}, None, THIS)]
-    found += [_node(known.pop(at, {}) | peer, peer) for at, peer in links.items()]
+    found += [_node(known.pop(at, {}) | peer, peer) for at, peer in connections.items()]
     found += [_node(one, None) for one in known.values()]
     # An address that never responded is listed, but has no vote.
     found = [one | {"is_member": one["node_id"] in member_ids} for one in found]
     nothing: Reply = {"keeps": {}, "moves": None, "leaving": None}
-    return [one | nothing | (placed or {}).get(one["node_id"], {}) for one in found]
+    return [one | nothing | (placement or {}).get(one["node_id"], {}) for one in found]
 
 
-def _node(facts: Reply, link: Reply | None, presence: str | None = None) -> Reply:
+def _node(member: Reply, connection: Reply | None, presence: str | None = None) -> Reply:
     """Return the displayed fields of one node."""
-    behind = link and link.get("behind_since")
+    behind = connection and connection.get("behind_since")
     return {
-        "node_id": facts["node_id"],
-        "name": peer_name(facts) if facts["address"] or facts.get("name") else None,
-        "address": facts["address"],
-        "presence": presence or _presence(facts, link),
+        "node_id": member["node_id"],
+        "name": peer_name(member) if member["address"] or member.get("name") else None,
+        "address": member["address"],
+        "presence": presence or _presence(member, connection),
         "behind_ms": max(0, SystemClock().now_ms() - behind) if behind else 0,
-        "lag_ms": facts.get("lag_ms") or 0,
-        "replica_only": bool(facts.get("replica_only")),
-        "reject_local_writes": bool(facts.get("reject_local_writes")),
-        "is_leaving": bool(facts.get("leaving")),
-        "since": link and link.get("since"),
-        "reason": link and (link.get("reason") or link["sync_status"]["last_error"]),
+        "lag_ms": member.get("lag_ms") or 0,
+        "replica_only": bool(member.get("replica_only")),
+        "reject_local_writes": bool(member.get("reject_local_writes")),
+        "is_leaving": bool(member.get("leaving")),
+        "since": connection and connection.get("since"),
+        "reason": connection and (connection.get("reason") or connection["sync_status"]["last_error"]),
     }
 
 
-def _presence(facts: Reply, link: Reply | None) -> str:
-    if link is None:
-        return str(facts.get("presence") or "no link")
-    if not link.get("enabled", True):
+def _presence(member: Reply, connection: Reply | None) -> str:
+    if connection is None:
+        return str(member.get("presence") or "no link")
+    if not connection.get("enabled", True):
         return "paused"
-    state, told = str(link["state"]), str(link.get("presence") or "active")
+    state, reported = str(connection["state"]), str(connection.get("presence") or "active")
     # The presence of a newly connected peer is not known yet.
-    return told if told != "active" and state != "honeymoon" else _STATES.get(state, state)
+    return reported if reported != "active" and state != "honeymoon" else _STATES.get(state, state)
 
 
 def render_overview(reply: Reply, target: Target | None = None) -> list[RenderableType]:
@@ -161,9 +161,9 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
         "ROLE": [role(node) for node in found],
         "KEEPS": [format_stored_share(node) for node in found],
     }
-    told = {name: cells for name, cells in columns.items() if any(cells)}
-    rows = table(*told)
-    for cells in zip(*told.values(), strict=True):
+    shown = {name: cells for name, cells in columns.items() if any(cells)}
+    rows = table(*shown)
+    for cells in zip(*shown.values(), strict=True):
         rows.add_row(*cells)
     notes = [
         Text(f"{display_name(node)}: {node['reason']}", "dim")
@@ -282,16 +282,16 @@ def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
-    voters, there = len(states), sum(state in _THERE for state in states)
+    voters, reachable = len(states), sum(state in _THERE for state in states)
     needed, is_used = voters // 2 + 1, "quorum" in reply.get("consistency", ())
-    if there < needed and (is_used or voters >= _MANY):
+    if reachable < needed and (is_used or voters >= _MANY):
         yield (
-            f"only {there} of {voters} nodes can be reached: requests that need a quorum "
+            f"only {reachable} of {voters} nodes can be reached: requests that need a quorum "
             f"({needed}) are rejected"
         )
     elif is_used and voters % 2 == 0:
-        most = f"{voters - needed or 'none'} may fail; with one node more, {needed - 1} may"
-        yield f"a quorum of {voters} nodes is {needed}, so {most}"
+        tolerance = f"{voters - needed or 'none'} may fail; with one node more, {needed - 1} may"
+        yield f"a quorum of {voters} nodes is {needed}, so {tolerance}"
     if len(reply["nodes"]) == 1:
         yield (
             "add a second node to keep your files safe if this one fails. On another "
