@@ -253,8 +253,8 @@ class ClusterView(App[None]):
         self._draw_note()
 
     def _draw_title(self) -> None:
-        well = all(str(row.cells[1]) in {THIS, "active"} for row in self._rows)
-        state = ", all online" if well and len(self._rows) > 1 else ""
+        all_online = all(str(row.cells[1]) in {THIS, "active"} for row in self._rows)
+        state = ", all online" if all_online and len(self._rows) > 1 else ""
         parts = [f"{count(len(self._rows), 'node')}{state}"]
         if self._conflicts:
             parts.append(f"{self._conflicts} to resolve: press c")
@@ -350,8 +350,8 @@ class ClusterView(App[None]):
         """Open the web console, signed in; or show the link where no browser would be seen."""
 
         async def open_it() -> str:
-            made = await self._client.call("POST", "/console/links")
-            link = link_to(self._node.url, made["url"])
+            created = await self._client.call("POST", "/console/links")
+            link = link_to(self._node.url, created["url"])
             if has_display():
                 typer.launch(link)
                 return "The console is in your browser."
