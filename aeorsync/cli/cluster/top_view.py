@@ -303,7 +303,7 @@ class ClusterView(App[None]):
     def _start(self, work: Callable[[], Awaitable[str]]) -> None:
         """Run an action in the background and show its outcome."""
 
-        async def careful() -> None:
+        async def run_and_notify() -> None:
             try:
                 if outcome := await work():
                     self.notify(outcome, markup=False)
@@ -311,7 +311,7 @@ class ClusterView(App[None]):
                 self.notify(printable(error_text(error)), severity="error", markup=False)
             self._news.set()
 
-        self.run_worker(careful())
+        self.run_worker(run_and_notify())
 
     def action_pause(self) -> None:
         """Pause or resume the connection to the selected node."""
