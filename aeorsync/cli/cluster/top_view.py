@@ -349,7 +349,7 @@ class ClusterView(App[None]):
     def action_console(self) -> None:
         """Open the web console, signed in; or show the link where no browser would be seen."""
 
-        async def open_it() -> str:
+        async def open_console() -> str:
             created = await self._client.call("POST", "/console/links")
             link = link_to(self._node.url, created["url"])
             if has_display():
@@ -361,7 +361,7 @@ class ClusterView(App[None]):
             )
             return "Copied to the clipboard, if your terminal allows it."
 
-        self._start(open_it)
+        self._start(open_console)
 
     def action_remove(self) -> None:
         """Permanently remove the selected node from the cluster, after confirmation."""
