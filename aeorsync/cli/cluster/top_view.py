@@ -375,7 +375,7 @@ class ClusterView(App[None]):
             await self._client.call("DELETE", member)
             return f"{row.name} is removed"
 
-        def decided(is_sure: bool | None) -> None:  # noqa: FBT001  # textual calls it so
+        def remove_if_confirmed(is_sure: bool | None) -> None:  # noqa: FBT001  # textual calls it so
             if is_sure:
                 self._start(remove)
 
@@ -392,7 +392,7 @@ class ClusterView(App[None]):
             question = ConfirmDialog(
                 f"Remove {row.name} permanently?", "\n".join([*orphans, text])
             )
-            self.push_screen(question, decided)
+            self.push_screen(question, remove_if_confirmed)
             return ""
 
         self._start(ask)
