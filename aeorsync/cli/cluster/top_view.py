@@ -379,7 +379,7 @@ class ClusterView(App[None]):
             if is_sure:
                 self._start(remove)
 
-        async def ask() -> str:
+        async def ask_for_confirmation() -> str:
             orphans: list[str] = []
             with suppress(NotFoundError):  # older nodes do not have this route
                 reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_S)
@@ -395,7 +395,7 @@ class ClusterView(App[None]):
             self.push_screen(question, remove_if_confirmed)
             return ""
 
-        self._start(ask)
+        self._start(ask_for_confirmation)
 
 
 def _outcome(report: Reply, direction: str, who: str) -> str:
