@@ -440,7 +440,7 @@ class ConflictList(Screen[None]):
         self._start(self._load)
 
     def _start(self, work: Callable[[], Awaitable[None]]) -> None:
-        async def careful() -> None:
+        async def run_and_report_errors() -> None:
             try:
                 await work()
             except AeorError as error:
@@ -448,7 +448,7 @@ class ConflictList(Screen[None]):
                 if work != self._load:
                     self._start(self._load)
 
-        self.run_worker(careful())
+        self.run_worker(run_and_report_errors())
 
     async def _load(self) -> None:
         self._all, self._open = await self._client.conflicts(), None
