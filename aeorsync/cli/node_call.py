@@ -96,7 +96,7 @@ class CommandError(AeorError):
     ) -> None:
         super().__init__(message)
         self.exit_code = exit_code
-        self.is_told = is_reported
+        self.is_reported = is_reported
 
 
 def to_command_error(node: Target, error: AeorError) -> CommandError:

@@ -69,7 +69,7 @@ def _report_error(error: Exception, *, as_json: bool) -> int:
         message = f"{error.filename}: {error.strerror}"
     else:
         message = _report_bug(error)
-    if as_json and not (isinstance(error, CommandError) and error.is_told):
+    if as_json and not (isinstance(error, CommandError) and error.is_reported):
         _print_json_error(message, code)
     _print_error(message)
     return code
