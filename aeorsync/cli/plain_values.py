@@ -17,19 +17,19 @@ class _PassThroughConverter:
     """Converts the values of one parameter, and leaves to typer what is not plain."""
 
     def __init__(self, wanted: Any, default_converter: Callable[[Any], Any]) -> None:  # noqa: ANN401
-        self._wanted = wanted
+        self._parameter = wanted
         self._usual = default_converter
 
     def coerce(self, value: object, param: Any, ctx: Any) -> object:  # noqa: ANN401
         """Return the value that the command gets."""
-        wanted, are_many = self._wanted.annotation, param.multiple or param.nargs == -1
+        wanted, are_many = self._parameter.annotation, param.multiple or param.nargs == -1
         if value is None:
             return () if are_many else None
         if wanted == list[str] and isinstance(value, tuple):
             return list(value)
         if not are_many and isinstance(value, wanted):
             return value
-        return self._usual(self._wanted).coerce(value, param=param, ctx=ctx)
+        return self._usual(self._parameter).coerce(value, param=param, ctx=ctx)
 
 
 def install() -> None:
