@@ -18,7 +18,7 @@ class _PassThroughConverter:
 
     def __init__(self, wanted: Any, default_converter: Callable[[Any], Any]) -> None:  # noqa: ANN401
         self._parameter = wanted
-        self._usual = default_converter
+        self._default_converter = default_converter
 
     def coerce(self, value: object, param: Any, ctx: Any) -> object:  # noqa: ANN401
         """Return the value that the command gets."""
@@ -29,7 +29,7 @@ class _PassThroughConverter:
             return list(value)
         if not are_many and isinstance(value, wanted):
             return value
-        return self._usual(self._parameter).coerce(value, param=param, ctx=ctx)
+        return self._default_converter(self._parameter).coerce(value, param=param, ctx=ctx)
 
 
 def install() -> None:
