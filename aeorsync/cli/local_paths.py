@@ -96,7 +96,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     if not text.startswith("/") and _has_key_of_other(node, synced.note, server):
         return True
     is_private = synced.note.is_private
-    if (above := len(names) - len(synced.inside.parts)) > 0:  # it names the folder itself
+    if (above := len(names) - len(synced.relative.parts)) > 0:  # it names the folder itself
         return _has_path(server.node, names[:above], is_secret=False)
     if os.path.lexists(names[0]) or not _has_path(server.node, names[:1], is_secret=is_private):
         return False

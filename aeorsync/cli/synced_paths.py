@@ -17,17 +17,17 @@ class SyncedPath:
 
     record: FolderRecord
     note: StatusRecord
-    inside: Path  # relative to the folder
+    relative: Path  # relative to the folder
 
     @property
     def local(self) -> Path:
         """The path on this machine, spelled as the folder's record spells it."""
-        return Path(self.note.local, self.inside)
+        return Path(self.note.local, self.relative)
 
     @property
     def path(self) -> str:
         """The path on the server."""
-        return "/".join((self.note.path.rstrip("/"), *self.inside.parts)) or "/"
+        return "/".join((self.note.path.rstrip("/"), *self.relative.parts)) or "/"
 
 
 def find_synced(text: str) -> list[SyncedPath]:
@@ -43,7 +43,7 @@ def find_synced(text: str) -> list[SyncedPath]:
     found = _in_folders(local)
     # A symlink in a synced folder means the link, as it does for ``rm`` and ``mv`` on a disk.
     if not found and os.path.islink(local):  # noqa: PTH114  # does not raise
-        return [one for one in _in_folders(Path(os.path.realpath(local))) if not one.inside.parts]
+        return [one for one in _in_folders(Path(os.path.realpath(local))) if not one.relative.parts]
     return found
 
 
@@ -57,7 +57,7 @@ def _in_folders(local: Path) -> list[SyncedPath]:
         if status.is_private or not is_private
         if (inside := _relative(local, Path(status.local))) is not None
     ]
-    return sorted(found, key=lambda one: (len(one.inside.parts), -one.note.last_pass))
+    return sorted(found, key=lambda one: (len(one.relative.parts), -one.note.last_pass))
 
 
 def _relative(local: Path, folder: Path) -> Path | None:
@@ -94,7 +94,7 @@ def find_local_path(text: str) -> LocalPath | None:
         return None
     local, status = found[0].local, found[0].note
     original = (
-        _conflict_original_path(found[0].inside.as_posix(), status)
+        _conflict_original_path(found[0].relative.as_posix(), status)
         if looks_like_copy(local.name)
         else None
     )
