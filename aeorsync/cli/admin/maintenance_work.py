@@ -167,10 +167,10 @@ def shown_progress(*, as_json: bool) -> Iterator[Tell]:
     with Progress(*columns, console=terminal, transient=True, disable=not is_shown) as progress:
         task = progress.add_task("", total=None)
 
-        def tell(what: str, done: int, total: int) -> None:
+        def report_progress(what: str, done: int, total: int) -> None:
             progress.update(task, description=what, completed=done, total=total or None)
 
-        yield tell
+        yield report_progress
 
 
 def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
