@@ -150,18 +150,18 @@ def _make_identity(file: Path, key: SigningKey) -> str | None:
 def _show_root_key_once(file: Path, root_key: str | None, *, as_json: bool) -> Iterator[None]:
     """Show a new root key: immediately in text mode, and only on failure with JSON."""
 
-    def tell() -> None:
+    def print_root_key() -> None:
         if root_key is not None:
             title = f"Root key of {file}, shown only this once. Keep it safe:"
             say(Text(title), Text(f"  {root_key}", "bold yellow"), err=as_json)
 
     if not as_json:
-        tell()
+        print_root_key()
     try:
         yield
     except BaseException:
         if as_json:
-            tell()
+            print_root_key()
         raise
 
 
