@@ -102,7 +102,7 @@ class PeerOptions:
         ),
     ] = None
 
-    def given(self) -> dict[str, Any]:
+    def to_request_fields(self) -> dict[str, Any]:
         """Return the options that were given, keyed by their API field names."""
         options = {
             "label": self.label,
@@ -153,7 +153,7 @@ def add_peer(caller: Caller, address: str, options: PeerOptions) -> Reply:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
-    return caller.request("POST", "/sync/peers", {"address": address, **options.given()})
+    return caller.request("POST", "/sync/peers", {"address": address, **options.to_request_fields()})
 
 
 @peers.command("set", epilog=EPILOG)
@@ -165,7 +165,7 @@ def change(
     caller: Caller,
 ) -> None:
     """Change a peer connection. Omitted options are unchanged."""
-    body = terms.given() | ({} if address is None else {"address": address})
+    body = terms.to_request_fields() | ({} if address is None else {"address": address})
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
