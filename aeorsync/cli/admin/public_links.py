@@ -55,7 +55,7 @@ commands = Commands()
 class LinkOptions:
     """The options that configure a public link."""
 
-    hand_in: Annotated[
+    upload: Annotated[
         bool,
         typer.Option(
             "--upload", "--hand-in", help="Create an upload link. Visitors cannot see any files."
@@ -92,7 +92,7 @@ class LinkOptions:
         """Return the request body that creates a link to a path."""
         link = {
             "path": path,
-            "hand_in": self.hand_in,
+            "hand_in": self.upload,
             "title": self.title,
             "password": _ask_password() if self.password else None,
             "downloads": self.downloads,
