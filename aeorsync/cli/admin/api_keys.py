@@ -96,7 +96,7 @@ def create(
     The new key never has more permissions than the key that creates it. A key without rules has
     all of its user's permissions. For root that means full access, so confirm with --root.
     """
-    api_rules = rules.stated() or []
+    api_rules = rules.to_api_rules() or []
     if root and (api_rules or user is not None):
         raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node

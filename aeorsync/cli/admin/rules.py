@@ -56,7 +56,7 @@ class Rules:
         ),
     ] = None
 
-    def stated(self) -> list[dict[str, str]] | None:
+    def to_api_rules(self) -> list[dict[str, str]] | None:
         """Return the API rules for these options, or None if no option was given."""
         if self == Rules():
             return None

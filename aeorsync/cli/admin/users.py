@@ -83,7 +83,7 @@ def add(
     caller: Caller,
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
-    body = {"username": name, **_request_fields(notes, rules.stated())}
+    body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
     reply = caller.request("POST", "/system/users", body)
     if with_key is not None:
         key_request = {"label": with_key, "user_id": reply["user_id"]}
@@ -95,7 +95,7 @@ def add(
                 f"{text} {_key_command(caller.node, name)}", error.exit_code
             ) from error
     caller.show(reply, lambda response: _draw_added(response, caller.node))
-    warn_of_unmatched_denials(caller.node, rules.stated())
+    warn_of_unmatched_denials(caller.node, rules.to_api_rules())
 
 
 @users.command("set", epilog=EPILOG)
@@ -118,7 +118,7 @@ def change(
 ) -> None:
     """Change a user. Any rules given replace all existing rules."""
     node = caller.node
-    api_rules = rules.stated()
+    api_rules = rules.to_api_rules()
     if no_rules:
         if api_rules is not None:
             raise CommandError("give rules, or --no-rules, not both", Exit.USAGE)
