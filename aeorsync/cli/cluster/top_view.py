@@ -179,7 +179,7 @@ class ClusterView(App[None]):
         # The user is watching, so report an unresponsive node without retrying.
         self._client = AsyncClient(node.url, node.key, authorities=node.cluster_ca, patience_s=0)
         self._rows: list[Row] = []
-        self._trouble = ""
+        self._error_text = ""
         self._conflicts = ""
         self._news = asyncio.Event()
         # Stored here, because workers that still run while the view closes cannot query for them.
@@ -226,10 +226,10 @@ class ClusterView(App[None]):
             members = await self._client.call("GET", "/sync/members")
             found = await self._client.call("GET", "/sync/conflicts", query={"limit": 100})
         except AeorError as error:
-            self._trouble = printable(error_text(error))
+            self._error_text = printable(error_text(error))
             self._draw_note()
         else:
-            self._trouble = ""
+            self._error_text = ""
             number = len(found["items"])
             text = f"{number}+ conflicts" if found.get("more") else count(number, "conflict")
             self._conflicts = text if number else ""
@@ -258,13 +258,13 @@ class ClusterView(App[None]):
         parts = [f"{count(len(self._rows), 'node')}{state}"]
         if self._conflicts:
             parts.append(f"{self._conflicts} to resolve: press c")
-        if self._trouble:
+        if self._error_text:
             parts = ["not responding; retrying"]
         self._head.update(Text("  ".join([self._node.url, *parts])))
 
     def _draw_note(self) -> None:
         row = self._selected_row()
-        text = self._trouble or (row.note if row else "")
+        text = self._error_text or (row.note if row else "")
         self._note.update(Text(text, "dim"))
 
     def on_data_table_row_highlighted(self) -> None:
