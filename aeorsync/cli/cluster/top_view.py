@@ -181,7 +181,7 @@ class ClusterView(App[None]):
         self._rows: list[Row] = []
         self._error_text = ""
         self._conflicts = ""
-        self._news = asyncio.Event()
+        self._refresh_needed = asyncio.Event()
         # Stored here, because workers that still run while the view closes cannot query for them.
         self._head = Static(id="title", markup=False)
         self._table: DataTable[Text] = DataTable(id="nodes", cursor_type="row")
@@ -212,12 +212,12 @@ class ClusterView(App[None]):
 
     async def _poll_forever(self) -> None:
         while True:
-            self._news.clear()
+            self._refresh_needed.clear()
             await self._refresh_status()
             is_moving = any(row.link and row.link.get("progress") for row in self._rows)
             with suppress(TimeoutError):
                 pause = _WHILE_MOVING_S if is_moving else _POLL_INTERVAL_S
-                await asyncio.wait_for(self._news.wait(), pause)
+                await asyncio.wait_for(self._refresh_needed.wait(), pause)
             await asyncio.sleep(_GATHERED_S)
 
     async def _refresh_status(self) -> None:
@@ -296,7 +296,7 @@ class ClusterView(App[None]):
             for line in lines:
                 self._happened.write(line)
         if event.kind not in {"entries_created", "entries_deleted"}:
-            self._news.set()
+            self._refresh_needed.set()
 
     # -- what one does there -----------------------------------------------------------------
 
@@ -309,7 +309,7 @@ class ClusterView(App[None]):
                     self.notify(outcome, markup=False)
             except AeorError as error:
                 self.notify(printable(error_text(error)), severity="error", markup=False)
-            self._news.set()
+            self._refresh_needed.set()
 
         self.run_worker(run_and_notify())
 
