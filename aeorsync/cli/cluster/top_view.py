@@ -186,12 +186,12 @@ class ClusterView(App[None]):
         self._head = Static(id="title", markup=False)
         self._table: DataTable[Text] = DataTable(id="nodes", cursor_type="row")
         self._note = Static(id="note", markup=False)
-        self._happened = RichLog(id="events", max_lines=_MAX_LINES, wrap=False, markup=False)
+        self._event_log = RichLog(id="events", max_lines=_MAX_LINES, wrap=False, markup=False)
 
     def compose(self) -> ComposeResult:
         """Lay out the widgets."""
-        self._happened.can_focus = False
-        yield from (self._head, self._table, self._note, self._happened, Footer())
+        self._event_log.can_focus = False
+        yield from (self._head, self._table, self._note, self._event_log, Footer())
 
     def on_mount(self) -> None:
         """Start polling and listening for events."""
@@ -294,7 +294,7 @@ class ClusterView(App[None]):
             if (more := len(lines) - _MAX_PATHS) > 0:
                 lines = [*lines[:_MAX_PATHS], Text(f"           and {more:,} more", "dim")]
             for line in lines:
-                self._happened.write(line)
+                self._event_log.write(line)
         if event.kind not in {"entries_created", "entries_deleted"}:
             self._refresh_needed.set()
 
