@@ -233,10 +233,10 @@ class ClusterView(App[None]):
             number = len(found["items"])
             text = f"{number}+ conflicts" if found.get("more") else count(number, "conflict")
             self._conflicts = text if number else ""
-            self._draw(rows(status, members["items"]))
+            self._draw_node_table(rows(status, members["items"]))
         self._draw_title()
 
-    def _draw(self, found: list[Row]) -> None:
+    def _draw_node_table(self, found: list[Row]) -> None:
         """Show the nodes; the cursor stays on its node."""
         table = self._table
         if [(row.node_id, row.cells) for row in found] != [
