@@ -196,7 +196,7 @@ class ClusterView(App[None]):
     def on_mount(self) -> None:
         """Start polling and listening for events."""
         self._table.add_columns(*_COLUMNS)
-        self.run_worker(self._listen())
+        self.run_worker(self._listen_for_events())
         self.run_worker(self._poll_forever())
 
     async def on_unmount(self) -> None:
@@ -278,7 +278,7 @@ class ClusterView(App[None]):
 
     # -- what happens ------------------------------------------------------------------------
 
-    async def _listen(self) -> None:
+    async def _listen_for_events(self) -> None:
         kinds = {*_LOGGED_EVENTS, *_MOVING, CONNECTED, DISCONNECTED}
         pauses = Backoff()
         while True:
