@@ -300,7 +300,7 @@ class ClusterView(App[None]):
 
     # -- what one does there -----------------------------------------------------------------
 
-    def _start(self, work: Callable[[], Awaitable[str]]) -> None:
+    def _run_in_background(self, work: Callable[[], Awaitable[str]]) -> None:
         """Run an action in the background and show its outcome."""
 
         async def run_and_notify() -> None:
@@ -325,7 +325,7 @@ class ClusterView(App[None]):
             await self._client.call("PATCH", f"/sync/peers/{row.node_id}", {"enabled": is_paused})
             return f"{row.name} is {'resumed' if is_paused else 'paused, until you press p again'}"
 
-        self._start(change)
+        self._run_in_background(change)
 
     def action_exchange(self, direction: str) -> None:
         """Pull from or push to the selected node, or all peers if this node is selected."""
@@ -340,7 +340,7 @@ class ClusterView(App[None]):
             return _outcome(report, direction, who)
 
         self.notify(f"{direction}: {who} ...", timeout=2, markup=False)
-        self._start(exchange)
+        self._run_in_background(exchange)
 
     def action_conflicts(self) -> None:
         """Show the conflict list."""
@@ -361,7 +361,7 @@ class ClusterView(App[None]):
             )
             return "Copied to the clipboard, if your terminal allows it."
 
-        self._start(open_console)
+        self._run_in_background(open_console)
 
     def action_remove(self) -> None:
         """Permanently remove the selected node from the cluster, after confirmation."""
@@ -377,7 +377,7 @@ class ClusterView(App[None]):
 
         def remove_if_confirmed(is_sure: bool | None) -> None:  # noqa: FBT001  # textual calls it so
             if is_sure:
-                self._start(remove)
+                self._run_in_background(remove)
 
         async def ask_for_confirmation() -> str:
             orphans: list[str] = []
@@ -395,7 +395,7 @@ class ClusterView(App[None]):
             self.push_screen(question, remove_if_confirmed)
             return ""
 
-        self._start(ask_for_confirmation)
+        self._run_in_background(ask_for_confirmation)
 
 
 def _outcome(report: Reply, direction: str, who: str) -> str:
