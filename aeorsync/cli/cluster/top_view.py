@@ -437,16 +437,16 @@ class ConflictList(Screen[None]):
     def on_mount(self) -> None:
         """Load the conflicts."""
         self._table.add_column("")
-        self._start(self._load)
+        self._run_in_background(self._load)
 
-    def _start(self, work: Callable[[], Awaitable[None]]) -> None:
+    def _run_in_background(self, work: Callable[[], Awaitable[None]]) -> None:
         async def run_and_report_errors() -> None:
             try:
                 await work()
             except AeorError as error:
                 self.notify(printable(error_text(error)), severity="error", markup=False)
                 if work != self._load:
-                    self._start(self._load)
+                    self._run_in_background(self._load)
 
         self.run_worker(run_and_report_errors())
 
@@ -481,7 +481,7 @@ class ConflictList(Screen[None]):
             self.notify(f"{printable(conflict.path)} is resolved; press u to undo", markup=False)
             await self._load()
 
-        self._start(resolve)
+        self._run_in_background(resolve)
 
     def action_undo(self) -> None:
         """Reopen the most recently resolved conflict."""
@@ -495,11 +495,11 @@ class ConflictList(Screen[None]):
             self._last = None
             await self._load()
 
-        self._start(undo)
+        self._run_in_background(undo)
 
     def action_back(self) -> None:
         """Leave the versions, or the conflicts."""
         if self._open is None:
             self.dismiss()
         else:
-            self._start(self._load)
+            self._run_in_background(self._load)
