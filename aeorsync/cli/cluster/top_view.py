@@ -424,7 +424,7 @@ class ConflictList(Screen[None]):
     def __init__(self, client: AsyncClient) -> None:
         super().__init__()
         self._client = client
-        self._all: list[Conflict] = []
+        self._conflicts: list[Conflict] = []
         self._open: Conflict | None = None
         self._last: tuple[str, str] | None = None
         self._head = Static(id="head", markup=False)
@@ -451,8 +451,8 @@ class ConflictList(Screen[None]):
         self.run_worker(run_and_report_errors())
 
     async def _load(self) -> None:
-        self._all, self._open = await self._client.conflicts(), None
-        lines = [Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._all]
+        self._conflicts, self._open = await self._client.conflicts(), None
+        lines = [Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._conflicts]
         head = "Conflicts: Enter shows the versions of one" if lines else "No conflicts"
         self._show(head, lines)
 
@@ -467,7 +467,7 @@ class ConflictList(Screen[None]):
         """Show the versions of a conflict, or resolve it with the selected version."""
         conflict = self._open
         if conflict is None:
-            self._open = self._all[event.cursor_row]
+            self._open = self._conflicts[event.cursor_row]
             head = f"{printable(self._open.path)}: select the version to keep and press Enter"
             self._show(head, [version_line(one) for one in self._open.versions])
             return
