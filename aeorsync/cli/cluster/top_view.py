@@ -426,7 +426,7 @@ class ConflictList(Screen[None]):
         self._client = client
         self._conflicts: list[Conflict] = []
         self._open_conflict: Conflict | None = None
-        self._last: tuple[str, str] | None = None
+        self._last_resolved: tuple[str, str] | None = None
         self._head = Static(id="head", markup=False)
         self._table: DataTable[Text] = DataTable(cursor_type="row", show_header=False)
 
@@ -477,7 +477,7 @@ class ConflictList(Screen[None]):
 
         async def resolve() -> None:
             done = await self._client.resolve(conflict.path, version.id, if_match=conflict.etag)
-            self._last = conflict.path, done.version
+            self._last_resolved = conflict.path, done.version
             self.notify(f"{printable(conflict.path)} is resolved; press u to undo", markup=False)
             await self._load()
 
@@ -485,14 +485,14 @@ class ConflictList(Screen[None]):
 
     def action_undo(self) -> None:
         """Reopen the most recently resolved conflict."""
-        if self._last is None:
+        if self._last_resolved is None:
             self.notify("There is nothing to undo.", markup=False)
             return
-        path, version = self._last
+        path, version = self._last_resolved
 
         async def undo() -> None:
             await self._client.undo_resolve(path, version)
-            self._last = None
+            self._last_resolved = None
             await self._load()
 
         self._run_in_background(undo)
