@@ -15,7 +15,7 @@ from aeorsync.runtime.clock import SystemClock
 _SIZE: Final = re.compile(
     r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?(?:([kmgtp]?)(i?)b?|bytes?)", re.IGNORECASE
 )
-_POWERS: Final = " kmgtp"
+_SIZE_PREFIXES: Final = " kmgtp"
 _AGO: Final = re.compile(r"([0-9]{1,6}) ?([a-z]+?)s?(?: ago)?")
 _SPANS: Final = {
     **dict.fromkeys(("s", "sec", "second"), timedelta(seconds=1)),
@@ -45,7 +45,7 @@ def parse_size(text: str, flag: str) -> int:
             f"{flag}: {text!r} is not a valid size; use a value like 500k, 10M or 1.5GiB",
             Exit.USAGE,
         )
-    power = _POWERS.index((found[2] or " ").lower())
+    power = _SIZE_PREFIXES.index((found[2] or " ").lower())
     return int(float(found[1]) * (1024 if found[3] else 1000) ** power)
 
 
