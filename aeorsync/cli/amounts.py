@@ -17,7 +17,7 @@ _SIZE: Final = re.compile(
 )
 _SIZE_PREFIXES: Final = " kmgtp"
 _AGO: Final = re.compile(r"([0-9]{1,6}) ?([a-z]+?)s?(?: ago)?")
-_SPANS: Final = {
+_TIME_UNITS: Final = {
     **dict.fromkeys(("s", "sec", "second"), timedelta(seconds=1)),
     **dict.fromkeys(("m", "min", "minute"), timedelta(minutes=1)),
     **dict.fromkeys(("h", "hour"), timedelta(hours=1)),
@@ -96,8 +96,8 @@ def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
     if word == "now":
         return now, now
     ago = _AGO.fullmatch(re.sub(r"^an? ", "1 ", word))
-    if ago is not None and ago[2] in _SPANS:
-        moment = now - int(ago[1]) * _SPANS[ago[2]]
+    if ago is not None and ago[2] in _TIME_UNITS:
+        moment = now - int(ago[1]) * _TIME_UNITS[ago[2]]
         return moment, moment
     rest, _, last = word.rpartition(" ")
     clock = _CLOCK.fullmatch(last)
