@@ -26,7 +26,7 @@ _TIME_UNITS: Final = {
     "month": timedelta(days=30),
     **dict.fromkeys(("y", "year"), timedelta(days=365)),
 }
-_CLOCK: Final = re.compile(r"([0-9]{1,2})(?=[:ap])(?::([0-9]{2})(?::([0-9]{2}))?)?(am|pm)?")
+_TIME_OF_DAY: Final = re.compile(r"([0-9]{1,2})(?=[:ap])(?::([0-9]{2})(?::([0-9]{2}))?)?(am|pm)?")
 _NOON: Final = 12
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _DAYS: Final = ("today", "yesterday")
@@ -100,7 +100,7 @@ def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
         moment = now - int(ago[1]) * _TIME_UNITS[ago[2]]
         return moment, moment
     rest, _, last = word.rpartition(" ")
-    clock = _CLOCK.fullmatch(last)
+    clock = _TIME_OF_DAY.fullmatch(last)
     day = _day(word if clock is None else rest or "today", now.date())
     if day is None:
         moment = datetime.fromisoformat(text.strip()).astimezone()
