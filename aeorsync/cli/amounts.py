@@ -29,7 +29,7 @@ _TIME_UNITS: Final = {
 _TIME_OF_DAY: Final = re.compile(r"([0-9]{1,2})(?=[:ap])(?::([0-9]{2})(?::([0-9]{2}))?)?(am|pm)?")
 _NOON: Final = 12
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
-_DAYS: Final = ("today", "yesterday")
+_RELATIVE_DAYS: Final = ("today", "yesterday")
 _WEEK: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 
 
@@ -80,7 +80,7 @@ def name_moment(ms: int) -> str:
     """Return a time to the minute, in words that `parse_moment` reads: ``yesterday 15:00``."""
     at, now = _local(ms), _local(SystemClock().now_ms())
     days = (now.date() - at.date()).days
-    day = _DAYS[days] if 0 <= days < len(_DAYS) else at.date().isoformat()
+    day = _RELATIVE_DAYS[days] if 0 <= days < len(_RELATIVE_DAYS) else at.date().isoformat()
     return f"{day} {at:%H:%M}"
 
 
@@ -126,8 +126,8 @@ def _time_of_day(clock: re.Match[str]) -> time:
 
 def _day(word: str, today: date) -> date | None:
     """Return the date that a word names, or None if the word is not a date."""
-    if word in _DAYS:
-        return today - timedelta(days=_DAYS.index(word))
+    if word in _RELATIVE_DAYS:
+        return today - timedelta(days=_RELATIVE_DAYS.index(word))
     if (weekday := word.removeprefix("last ")) in _WEEK:  # the most recent such day before today
         return today - timedelta(days=(today.weekday() - _WEEK.index(weekday) - 1) % 7 + 1)
     return date.fromisoformat(word) if _DATE.fullmatch(word) else None
