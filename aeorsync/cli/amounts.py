@@ -30,7 +30,7 @@ _TIME_OF_DAY: Final = re.compile(r"([0-9]{1,2})(?=[:ap])(?::([0-9]{2})(?::([0-9]
 _NOON: Final = 12
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}")
 _RELATIVE_DAYS: Final = ("today", "yesterday")
-_WEEK: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_WEEKDAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 
 
 def parse_size(text: str, flag: str) -> int:
@@ -128,8 +128,8 @@ def _day(word: str, today: date) -> date | None:
     """Return the date that a word names, or None if the word is not a date."""
     if word in _RELATIVE_DAYS:
         return today - timedelta(days=_RELATIVE_DAYS.index(word))
-    if (weekday := word.removeprefix("last ")) in _WEEK:  # the most recent such day before today
-        return today - timedelta(days=(today.weekday() - _WEEK.index(weekday) - 1) % 7 + 1)
+    if (weekday := word.removeprefix("last ")) in _WEEKDAYS:  # the most recent such day before today
+        return today - timedelta(days=(today.weekday() - _WEEKDAYS.index(weekday) - 1) % 7 + 1)
     return date.fromisoformat(word) if _DATE.fullmatch(word) else None
 
 
