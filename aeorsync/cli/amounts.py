@@ -76,7 +76,7 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
     return _in_ms(min(end, now) if is_last else begin)
 
 
-def name_moment(ms: int) -> str:
+def format_moment(ms: int) -> str:
     """Return a time to the minute, in words that `parse_moment` reads: ``yesterday 15:00``."""
     at, now = _local(ms), _local(SystemClock().now_ms())
     days = (now.date() - at.date()).days

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 import pytest
 
 from aeorsync.cli import amounts
-from aeorsync.cli.amounts import name_moment, parse_moment, parse_size
+from aeorsync.cli.amounts import format_moment, parse_moment, parse_size
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit
 from tests.support.clock import FakeClock
@@ -121,4 +121,4 @@ def test_a_future_time_is_rejected(text: str) -> None:
 @pytest.mark.parametrize("named", ["today 09:14", "yesterday 17:40", "2026-12-20 08:00"])
 def test_a_displayed_time_can_be_parsed_back(named: str) -> None:
     moment = parse_moment(named, "--at", is_last=True)
-    assert name_moment(moment) == name_moment(moment - 59_999) == named
+    assert format_moment(moment) == format_moment(moment - 59_999) == named

@@ -10,7 +10,7 @@ from typing import BinaryIO
 
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import BatchTransfer, list_remote_folder, open_root
 from aeorsync.cli.files.hashes import hash_of
@@ -252,7 +252,7 @@ async def _state_at(
     what = (
         "is unchanged since then"
         if is_same
-        else f"as it was written {name_moment(found.written_at)}"
+        else f"as it was written {format_moment(found.written_at)}"
     )
     say(Text(f"{printable(path)} {what}", "dim"), err=True)
     return found.path or path, State(version=found.id)

@@ -11,7 +11,7 @@ from urllib.parse import quote
 import typer
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment, parse_moment
+from aeorsync.cli.amounts import format_moment, parse_moment
 from aeorsync.cli.commands import Caller, Commands
 from aeorsync.cli.file_client import ServerPath, explaining_unsynced, is_folder
 from aeorsync.cli.files.listing import PathArgument
@@ -163,7 +163,7 @@ def _show_timeline(
     say(*timeline_lines(where, timeline, all_commands=all_commands))
     for move in found.reply.get("earlier_paths", ())[:1]:
         earlier = replace(where, path=move["path"], local=None)
-        text = f"It was moved here {name_moment(move['moved_at'])}. For the time before:"
+        text = f"It was moved here {format_moment(move['moved_at'])}. For the time before:"
         say(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
@@ -221,7 +221,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
         if one.snapshot is not None:
             yield Text(f"    in snapshot {one.snapshot}", "dim")
     for one in reply.get("earlier_paths", ()):
-        yield Text(f"Moved from {printable(one['path'])} {name_moment(one['moved_at'])}")
+        yield Text(f"Moved from {printable(one['path'])} {format_moment(one['moved_at'])}")
     if target := reply.get("moved_to"):
         command = shlex.join(["aeorsync", "history", target])
         yield Text(f"It was moved. Its history continues: {printable(command)}")
@@ -238,7 +238,7 @@ def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
 def _format_version_row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
     became = "current" if one.end is None else one.end
-    became += f" {name_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
+    became += f" {format_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
     became += ", in conflict" if one.conflict and one.end is None else ""
     became += ", forged" if one.kind == "forged" else ""
     is_file = one.kind == "file"
@@ -246,7 +246,7 @@ def _format_version_row(one: "Version", before: "Version | None") -> tuple[str |
     change = f"{'-' if more < 0 else '+'}{size(abs(more))}" if is_file and before else ""
     author = one.author
     return (
-        name_moment(one.written_at),
+        format_moment(one.written_at),
         Text(became, _COLOURS.get(one.end, "")),
         size(one.size) if is_file else "",
         change,

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import aligned_lines, count, size, skipped_private_lines
@@ -115,13 +115,13 @@ def preview_lines(where: ServerPath, moment: int, plan: "Restored") -> Iterable[
     kinds = Counter(_CHANGES.get(one.change, one.change) for one in plan.changes)
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())
     of = f"of the first {len(plan.changes):,} " if plan.changed > len(plan.changes) else ""
-    paths, at = count(plan.changed, "path"), name_moment(moment)
+    paths, at = count(plan.changed, "path"), format_moment(moment)
     yield Text(f"Restoring {name_of(where)} to {at} changes {paths}: {of}{sums}")
     rows = [
         (
             _CHANGES.get(one.change, one.change),
             "" if one.version is None else size(one.size),
-            "" if one.written_at is None else name_moment(one.written_at),
+            "" if one.written_at is None else format_moment(one.written_at),
             printable(one.path),
         )
         for one in plan.changes[:_SHOWN]

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import (
     NOT_KEPT,
@@ -110,9 +110,9 @@ async def _preview(client: BaseClient, where: ServerPath, moment: int) -> Restor
     if plan.earliest is not None:
         command = path_command("restore", where, "--at", exact_time(plan.earliest))
         raise CommandError(
-            f"{name_of(where)} had no files on the server {name_moment(moment)}, so a restore"
+            f"{name_of(where)} had no files on the server {format_moment(moment)}, so a restore"
             " would delete everything. Nothing was changed. Its history begins"
-            f" {name_moment(plan.earliest)}; to return to that time: {command}",
+            f" {format_moment(plan.earliest)}; to return to that time: {command}",
             Exit.NOT_FOUND,
         )
     return plan
@@ -168,7 +168,7 @@ def _preview_lines(
     if plan.changed:
         yield from preview_lines(target.where, moment, plan)
     elif not expected:
-        yield Text(f"{name_of(target.where)} is as it was {name_moment(moment)}")
+        yield Text(f"{name_of(target.where)} is as it was {format_moment(moment)}")
     if plan.changed and plan.unversioned:
         folders = join_printable(plan.unversioned)
         text = f"Old versions are not kept in {folders}: changes there are final."
@@ -189,14 +189,14 @@ def _confirm_restore(
     deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
     if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
         say(*_preview_lines(target, moment, plan, expected), err=True)
-        confirm(f"Restore {name_of(where)} to {name_moment(moment)}?", is_agreed=False)
+        confirm(f"Restore {name_of(where)} to {format_moment(moment)}?", is_agreed=False)
 
 
 def _summary(
     target: RestoreTarget, moment: int, done: Restored, shortfall: RestoreFailures
 ) -> Text:
     where = target.where
-    name, at = name_of(where), name_moment(moment)
+    name, at = name_of(where), format_moment(moment)
     changed = f"{count(done.changed, 'path')} changed"
     if target.folder is not None:
         changed += f" on the server, {target.changed_here:,} on this disk"
@@ -205,7 +205,7 @@ def _summary(
     if not (done.changed or target.changed_here):
         return Text(f"{name} is as it was {at}")
     if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
-        return Text(f"{name} is back, as it was written {name_moment(done.changes[0].written_at)}")
+        return Text(f"{name} is back, as it was written {format_moment(done.changes[0].written_at)}")
     return Text(f"{name} is as it was {at}: {changed}")
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from rich.cells import cell_len
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.output.text import aligned_lines, author_name
 from aeorsync.cli.undo_commands import path_command
@@ -39,7 +39,7 @@ def timeline_lines(
     if not entries:
         yield Text(f"No changes to files in {printable(timeline.path)} are known for that time.")
         return
-    rows = [(name_moment(entry.began_at), _format_authors(entry), "") for entry in entries]
+    rows = [(format_moment(entry.began_at), _format_authors(entry), "") for entry in entries]
     heading, *starts = aligned_lines(_HEADINGS, rows)
     yield heading
     for start, entry in zip(starts, entries, strict=True):

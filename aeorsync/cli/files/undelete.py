@@ -14,7 +14,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.amounts import name_moment
+from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, is_folder
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
@@ -92,7 +92,7 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         say_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
         return
     if deleted:
-        rows = [(name_moment(one.deleted_at), printable(one.path)) for one in deleted]
+        rows = [(format_moment(one.deleted_at), printable(one.path)) for one in deleted]
         say(Text(f"A restore of {name_of(where)} brings back {count(len(rows), 'path')}:"))
         say(*aligned_lines(("DELETED", "PATH"), rows))
     else:
@@ -198,7 +198,7 @@ def _format_undelete_hint(where: ServerPath, deleted: Sequence[Trashed]) -> list
     if not deleted:
         return []
     first, paths = deleted[-1].deleted_at, _outermost(deleted)
-    fact = Text(f"Deleted in it {name_moment(first)}: {count(len(deleted), 'path')}")
+    fact = Text(f"Deleted in it {format_moment(first)}: {count(len(deleted), 'path')}")
     if len(paths) > _MAX_COMMANDS:
         command = path_command("restore", where, "--at", exact_time(first - 1))
         return [fact, *command_lines("to return to just before that", command)]
