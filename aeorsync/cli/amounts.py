@@ -64,7 +64,7 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
     """
     now = _local(SystemClock().now_ms())
     try:
-        begin, end = _span(text, now)
+        begin, end = _time_range(text, now)
     except (ValueError, OverflowError) as error:
         raise CommandError(
             f"{flag}: {text!r} is not a valid time; use a value like 2h, 3d, 15:00, "
@@ -84,7 +84,7 @@ def format_moment(ms: int) -> str:
     return f"{day} {at:%H:%M}"
 
 
-def _span(text: str, now: datetime) -> tuple[datetime, datetime]:
+def _time_range(text: str, now: datetime) -> tuple[datetime, datetime]:
     """Return the start and the end of the day, minute, second or instant that a text names.
 
     Raises:
