@@ -101,7 +101,7 @@ def _time_range(text: str, now: datetime) -> tuple[datetime, datetime]:
         return moment, moment
     rest, _, last = word.rpartition(" ")
     clock = _TIME_OF_DAY.fullmatch(last)
-    day = _day(word if clock is None else rest or "today", now.date())
+    day = _date_from_word(word if clock is None else rest or "today", now.date())
     if day is None:
         moment = datetime.fromisoformat(text.strip()).astimezone()
         return moment, moment
@@ -124,7 +124,7 @@ def _time_of_day(clock: re.Match[str]) -> time:
     return time(hour, minute, second)
 
 
-def _day(word: str, today: date) -> date | None:
+def _date_from_word(word: str, today: date) -> date | None:
     """Return the date that a word names, or None if the word is not a date."""
     if word in _RELATIVE_DAYS:
         return today - timedelta(days=_RELATIVE_DAYS.index(word))
