@@ -62,7 +62,7 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
         CommandError: The text is not a valid time, or ``is_last`` is set and the time is in the
             future.
     """
-    now = _local(SystemClock().now_ms())
+    now = _to_local_datetime(SystemClock().now_ms())
     try:
         begin, end = _time_range(text, now)
     except (ValueError, OverflowError) as error:
@@ -78,7 +78,7 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
 
 def format_moment(ms: int) -> str:
     """Return a time to the minute, in words that `parse_moment` reads: ``yesterday 15:00``."""
-    at, now = _local(ms), _local(SystemClock().now_ms())
+    at, now = _to_local_datetime(ms), _to_local_datetime(SystemClock().now_ms())
     days = (now.date() - at.date()).days
     day = _RELATIVE_DAYS[days] if 0 <= days < len(_RELATIVE_DAYS) else at.date().isoformat()
     return f"{day} {at:%H:%M}"
@@ -133,7 +133,7 @@ def _date_from_word(word: str, today: date) -> date | None:
     return date.fromisoformat(word) if _DATE.fullmatch(word) else None
 
 
-def _local(ms: int) -> datetime:
+def _to_local_datetime(ms: int) -> datetime:
     return datetime.fromtimestamp(ms / 1000).astimezone()
 
 
