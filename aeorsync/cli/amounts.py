@@ -73,7 +73,7 @@ def parse_moment(text: str, flag: str, *, is_last: bool = False) -> int:
         ) from error
     if is_last and begin > now:
         raise CommandError(f"{flag}: {text!r} is in the future", Exit.USAGE)
-    return _in_ms(min(end, now) if is_last else begin)
+    return _to_epoch_ms(min(end, now) if is_last else begin)
 
 
 def format_moment(ms: int) -> str:
@@ -137,5 +137,5 @@ def _to_local_datetime(ms: int) -> datetime:
     return datetime.fromtimestamp(ms / 1000).astimezone()
 
 
-def _in_ms(moment: datetime) -> int:
+def _to_epoch_ms(moment: datetime) -> int:
     return round(moment.timestamp() * 1000)
