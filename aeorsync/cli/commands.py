@@ -55,7 +55,7 @@ class Commands(typer.Typer):
         declare = super().command(name, cls=Command, **options)
 
         def declared(function: F) -> F:
-            declare(_with_plain_options(function))
+            declare(_flatten_dataclass_options(function))
             return function
 
         return declared
@@ -74,7 +74,7 @@ class Commands(typer.Typer):
         return declared
 
 
-def _with_plain_options(function: Callable[..., Any]) -> Callable[..., Any]:
+def _flatten_dataclass_options(function: Callable[..., Any]) -> Callable[..., Any]:
     """Return a function that takes the fields of dataclasses as parameters of its own."""
     bundles: dict[str, tuple[Any, list[str]]] = {}
     parameters: list[inspect.Parameter] = []
