@@ -113,11 +113,11 @@ class Server:
         Raises:
             StartupError: The URL, the key or the profile is invalid.
         """
-        given = usual.get() if self.url is None and self.profile is None else self
+        given = shell_server_options.get() if self.url is None and self.profile is None else self
         return settings.target(given.url, self.key or given.key, profile=given.profile)
 
 
-usual: ContextVar[Server] = ContextVar("usual", default=Server())  # noqa: B039  # it is frozen
+shell_server_options: ContextVar[Server] = ContextVar("usual", default=Server())  # noqa: B039  # it is frozen
 """The options given to `aeorsync shell`, used by commands that specify no server."""
 
 

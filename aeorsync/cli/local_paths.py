@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from aeorsync.cli.commands import Server, usual
+from aeorsync.cli.commands import Server, shell_server_options
 from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
@@ -44,7 +44,7 @@ def resolve_local(text: str, server: Server) -> ServerPath | None:
         StartupError: The URL, the key or the login cannot be used.
     """
     is_explicit = starts_with_dot(text)
-    if not is_explicit and (server.url is not None or usual.get(None) is not None):
+    if not is_explicit and (server.url is not None or shell_server_options.get(None) is not None):
         return None
     found = find_synced(text)
     if server.url is not None or server.profile is not None:

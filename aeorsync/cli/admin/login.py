@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, usual
+from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
 from aeorsync.cli.output.text import say, say_json, table
@@ -144,7 +144,7 @@ def _with_key(
 
 def _profile_name(flag: str | None) -> str:
     """Return the profile that other commands would use."""
-    name = profile_name(usual.get().profile if flag is None else flag)
+    name = profile_name(shell_server_options.get().profile if flag is None else flag)
     return DEFAULT_PROFILE if name is None else check_name(name)
 
 

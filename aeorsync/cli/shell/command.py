@@ -5,7 +5,7 @@ from typing import Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, Server, usual
+from aeorsync.cli.commands import Commands, Server, shell_server_options
 
 EPILOG: Final = """\
 Examples:
@@ -32,7 +32,7 @@ def shell(*, server: Server) -> None:
     from aeorsync.cli.shell.session import Session  # noqa: PLC0415
 
     _ = server.node  # what cannot be used is refused before anybody types
-    token = usual.set(server)
+    token = shell_server_options.set(server)
     session = Session()
     try:
         if not sys.stdin.isatty():
@@ -41,4 +41,4 @@ def shell(*, server: Server) -> None:
 
         run_prompt(session)
     finally:
-        usual.reset(token)
+        shell_server_options.reset(token)
