@@ -99,7 +99,7 @@ def _flatten_dataclass_options(function: Callable[..., Any]) -> Callable[..., An
 
 
 @dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
-class Server:
+class ServerOptions:
     """The options that select a server and an API key."""
 
     url: UrlOption = None
@@ -117,12 +117,12 @@ class Server:
         return settings.target(given.url, self.key or given.key, profile=given.profile)
 
 
-shell_server_options: ContextVar[Server] = ContextVar("usual", default=Server())  # noqa: B039  # it is frozen
+shell_server_options: ContextVar[ServerOptions] = ContextVar("usual", default=ServerOptions())  # noqa: B039  # it is frozen
 """The options given to `aeorsync shell`, used by commands that specify no server."""
 
 
 @dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
-class Caller(Server):
+class Caller(ServerOptions):
     """The options of a command that sends a request and prints the response."""
 
     as_json: JsonOption = False

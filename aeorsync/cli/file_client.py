@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 import typer
 
 from aeorsync.cli.amounts import parse_moment
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.node_call import CommandError, error_text, to_command_error
 from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.cli.useless_flags import reject_incompatible_flags
@@ -87,7 +87,7 @@ class ServerPath:
     secrets: Secrets = field(default_factory=Secrets, compare=False)
 
 
-def require_path(text: str, server: Server | None = None) -> str:
+def require_path(text: str, server: ServerOptions | None = None) -> str:
     """Return an argument that names a server path, unless it must not be sent.
 
     An empty path, as from an unset variable of a script, would mean everything. A local path in a
@@ -107,7 +107,7 @@ def require_path(text: str, server: Server | None = None) -> str:
     return text
 
 
-def _top_names(server: Server) -> set[str]:
+def _top_names(server: ServerOptions) -> set[str]:
     async def names(client: "AsyncClient") -> set[str]:
         return {one.path.removeprefix("/") async for one in client.list("/")}
 
@@ -134,7 +134,7 @@ def explaining_unsynced(where: ServerPath) -> Iterator[None]:
         raise CommandError(f"{error.message.rstrip('.')}. {text}", Exit.NOT_FOUND) from error
 
 
-def parse_server_path(text: str, server: Server) -> ServerPath:
+def parse_server_path(text: str, server: ServerOptions) -> ServerPath:
     """Return the server and path of an argument that is a path on a server, or a URL.
 
     Raises:
@@ -147,7 +147,7 @@ def parse_server_path(text: str, server: Server) -> ServerPath:
         from aeorsync.config.folders import parse_remote  # noqa: PLC0415  # loads much
 
         remote = parse_remote(values.RawValue(text, "the path"))
-        node = Server(remote.url, server.key, server.profile).node
+        node = ServerOptions(remote.url, server.key, server.profile).node
         if server.url is not None and server.node.url != remote.url:
             raise CommandError(f"{text} is not on the server that --url names", Exit.USAGE)
         return ServerPath(node, remote.path, is_folder)

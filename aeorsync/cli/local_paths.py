@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from aeorsync.cli.commands import Server, shell_server_options
+from aeorsync.cli.commands import ServerOptions, shell_server_options
 from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
 
 
-def resolve_local(text: str, server: Server) -> ServerPath | None:
+def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
     """Return the server path of a local argument; None if the argument is not a local path.
 
     Raises:
@@ -79,14 +79,14 @@ def _with_dot(local: Path) -> str:
     return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
 
 
-def node_of(status: StatusRecord, server: Server) -> Target:
+def node_of(status: StatusRecord, server: ServerOptions) -> Target:
     """Return the server of a synced folder, with the key from the options or a login."""
     if (server.url is not None or server.profile is not None) and status.is_at(server.node.url):
         return server.node
     return target.folder_target((status.url, *status.addresses), server.key, status.profile)
 
 
-def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Target) -> bool:
+def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, node: Target) -> bool:
     """Whether an argument that lies in a synced folder names something else on the server."""
     names = Path(text).parts[text.startswith("/") :]
     is_same_path = "/" + "/".join(names) == synced.path
@@ -106,7 +106,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: Server, node: Targ
     return not run_with_client(node, lambda client: _is_known(client, first))
 
 
-def _has_key_of_other(node: Target, status: StatusRecord, server: Server) -> bool:
+def _has_key_of_other(node: Target, status: StatusRecord, server: ServerOptions) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
     return is_same_key and not (status.is_at(server.node.url) or target.is_stored(node))

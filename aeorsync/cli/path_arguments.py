@@ -6,7 +6,7 @@
 import os
 from collections.abc import Sequence
 
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath, parse_server_path, starts_with_dot
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config import values
@@ -15,7 +15,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 
 
-def resolve_path(text: str, server: Server) -> ServerPath:
+def resolve_path(text: str, server: ServerOptions) -> ServerPath:
     """Return the server and path that an argument means, also for a path in a synced folder.
 
     Raises as `parse_server_path` does.
@@ -51,7 +51,7 @@ def say_pending(changed: Sequence[ServerPath]) -> None:
         say_unless_syncing(local[0])
 
 
-def resolve_paths(texts: Sequence[str], server: Server) -> list[ServerPath]:
+def resolve_paths(texts: Sequence[str], server: ServerOptions) -> list[ServerPath]:
     """Return the server and paths that several arguments mean.
 
     Raises:

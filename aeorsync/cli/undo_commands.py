@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Iterable
 
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.config.settings import Target
 from aeorsync.errors import StartupError
@@ -37,6 +37,6 @@ def node_command(node: Target, *words: str) -> str:
 def _is_usual(node: Target) -> bool:
     """Whether a command that names no server goes to this node."""
     try:
-        return Server().node.url == node.url
+        return ServerOptions().node.url == node.url
     except StartupError:
         return False

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
-from aeorsync.cli.commands import Caller, Commands, Server
+from aeorsync.cli.commands import Caller, Commands, ServerOptions
 from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, say_json
@@ -45,7 +45,7 @@ def list_certificates(*, caller: Caller) -> None:
 @certificates.command("authority")
 def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
     """Print the CA certificate (PEM) for programs that need to trust the nodes."""
-    node = Server(url).node
+    node = ServerOptions(url).node
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
     from aeorsync.remote.authorities import fetch_trusted_ca  # noqa: PLC0415
 

@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, Server
+from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.node_call import CommandError, JsonOption, KeyOption, ProfileOption, send_request
 from aeorsync.cli.output.text import format_time, say, say_json
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
@@ -43,7 +43,7 @@ def console(
     The link works once and signs in with your stored key. On a machine without a display, the link
     is only printed. You can open it in any browser that can reach the node.
     """
-    node = Server(url, key, profile).node
+    node = ServerOptions(url, key, profile).node
     try:
         created = send_request(node, "POST", "/console/links")
     except CommandError as error:

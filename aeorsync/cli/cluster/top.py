@@ -4,7 +4,7 @@ import sys
 from typing import Final
 
 from aeorsync.cli.cluster import overview
-from aeorsync.cli.commands import Commands, Server
+from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit, preserve_environment
 
@@ -19,7 +19,7 @@ commands = Commands()
 
 
 @commands.command("top", epilog=EPILOG)
-def top(*, server: Server) -> None:
+def top(*, server: ServerOptions) -> None:
     """Monitor all nodes live: presence, transfers and conflicts.
 
     The last line lists the keys for pausing connections, pulling, pushing, resolving conflicts and

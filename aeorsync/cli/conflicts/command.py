@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands, Server
+from aeorsync.cli.commands import Caller, Commands, ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
@@ -79,7 +79,7 @@ def diff(
         str | None,
         typer.Option("--to", metavar="VERSION", help="Number, id, base, winner or loser."),
     ] = None,
-    server: Server,
+    server: ServerOptions,
 ) -> None:
     """Compare two conflicting versions, or a version and their common base."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
@@ -179,7 +179,7 @@ def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
         raise CommandError("for several conflicts pick winner, loser or newest", Exit.USAGE)
 
 
-def _resolve_paths(paths: list[str], server: Server) -> list[ServerPath]:
+def _resolve_paths(paths: list[str], server: ServerOptions) -> list[ServerPath]:
     wanted = [_resolve_path(path, server) for path in paths]
     if len({one.node for one in wanted}) > 1:
         raise CommandError(
@@ -188,7 +188,7 @@ def _resolve_paths(paths: list[str], server: Server) -> list[ServerPath]:
     return wanted
 
 
-def _resolve_path(path: str, server: Server) -> ServerPath:
+def _resolve_path(path: str, server: ServerOptions) -> ServerPath:
     from aeorsync.cli.conflicts import local_paths  # noqa: PLC0415
 
     return local_paths.resolve_conflict_path(path, server)

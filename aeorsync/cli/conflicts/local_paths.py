@@ -10,7 +10,7 @@ is found by its content alone; a file that was changed since shows none.
 from collections.abc import Iterable
 from pathlib import Path
 
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.hashes import hash_of
 from aeorsync.cli.local_paths import node_of
@@ -20,7 +20,7 @@ from aeorsync.client.model import ConflictVersion
 from aeorsync.core.paths import parse
 
 
-def resolve_conflict_path(text: str, server: Server) -> ServerPath:
+def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
     """Return the server path that an argument means, also for a file in a synced folder.
 
     A conflict copy means the file that it belongs to. Unlike with other commands, the local

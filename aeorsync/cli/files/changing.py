@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands, Server
+from aeorsync.cli.commands import Caller, Commands, ServerOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
@@ -293,7 +293,7 @@ async def _delete(
     return failed
 
 
-def _resolve_sources_and_target(paths: list[str], server: Server) -> list[ServerPath]:
+def _resolve_sources_and_target(paths: list[str], server: ServerOptions) -> list[ServerPath]:
     if len(paths) < 2:  # noqa: PLR2004  # one and its goal
         raise CommandError("specify a source and a destination", Exit.USAGE)
     return resolve_paths(paths, server)

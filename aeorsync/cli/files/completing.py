@@ -10,7 +10,7 @@ from typing import Final
 
 import typer
 
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.config.settings import Target
 from aeorsync.core.paths import parse
@@ -31,7 +31,7 @@ def is_plain(text: str, context: typer.Context) -> bool:
 def server_of(context: typer.Context) -> Target:
     """Return the server that the options in a line name, or else the usual one."""
     given = context.params
-    return Server(given.get("url"), given.get("key"), given.get("profile")).node
+    return ServerOptions(given.get("url"), given.get("key"), given.get("profile")).node
 
 
 def complete_path(context: typer.Context, incomplete: str) -> list[str]:

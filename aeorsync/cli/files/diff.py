@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, Server
+from aeorsync.cli.commands import Commands, ServerOptions
 from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
@@ -56,7 +56,7 @@ def diff(
             "--version", metavar="ID", help="Compare with this version (see aeorsync history)."
         ),
     ] = None,
-    server: Server,
+    server: ServerOptions,
 ) -> None:
     """Compare a file with its previous version, or with another version.
 

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands, Server
+from aeorsync.cli.commands import Caller, Commands, ServerOptions
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -84,7 +84,7 @@ def cat(
     version: VersionOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
-    server: Server,
+    server: ServerOptions,
 ) -> None:
     """Print a file, or a part of it."""
     from aeorsync.cli.files import get  # noqa: PLC0415

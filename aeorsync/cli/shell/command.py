@@ -5,7 +5,7 @@ from typing import Final
 
 import typer
 
-from aeorsync.cli.commands import Commands, Server, shell_server_options
+from aeorsync.cli.commands import Commands, ServerOptions, shell_server_options
 
 EPILOG: Final = """\
 Examples:
@@ -22,7 +22,7 @@ commands = Commands()
 
 
 @commands.command("shell", epilog=EPILOG)
-def shell(*, server: Server) -> None:
+def shell(*, server: ServerOptions) -> None:
     """Run several commands, at an interactive prompt or from a pipe.
 
     When reading from a pipe, the shell stops at Ctrl-C and exits with the code of the last failed

@@ -14,7 +14,7 @@ from prompt_toolkit.document import Document
 from prompt_toolkit.history import History
 from prompt_toolkit.output import create_output
 
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.shell.session import Session, complete, split
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
@@ -51,7 +51,7 @@ def run_prompt(session: Session) -> None:
 def _prompt(session: Session) -> str:
     """Return which server commands go to, and the group that was entered."""
     try:
-        where = urlsplit(Server().node.url).netloc
+        where = urlsplit(ServerOptions().node.url).netloc
     except StartupError:
         where = "aeorsync"
     return f"{' '.join((where, *session.inside))}> "

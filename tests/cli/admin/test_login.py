@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.cli.admin import login, trusting
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.output import hints
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
@@ -106,4 +106,4 @@ def test_login_with_an_empty_url_stores_no_key(aeorsync: Call) -> None:
 
 
 def test_an_empty_key_falls_back_to_the_stored_login() -> None:
-    assert Server(key="").node.key == "first"
+    assert ServerOptions(key="").node.key == "first"

@@ -5,7 +5,7 @@ from pathlib import Path
 import blake3
 import pytest
 
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, version_shown
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
@@ -81,10 +81,10 @@ def test_a_path_outside_synced_folders_is_not_found(docs: Path) -> None:
 
 
 def test_a_path_resolves_to_a_synced_folder_or_else_to_the_server(docs: Path) -> None:
-    here = resolve_conflict_path(str(docs / "sub/a.txt"), Server(key="aeor_k_1"))
+    here = resolve_conflict_path(str(docs / "sub/a.txt"), ServerOptions(key="aeor_k_1"))
     assert (here.node.url, here.path) == ("http://h:1", "/team/sub/a.txt")
     assert here.local == docs / "sub/a.txt"
-    there = resolve_conflict_path("/team/sub/a.txt", Server())
+    there = resolve_conflict_path("/team/sub/a.txt", ServerOptions())
     assert (there.path, there.local) == ("/team/sub/a.txt", None)
-    asked = resolve_conflict_path(str(docs / "sub/a.txt"), Server("http://other:2"))
+    asked = resolve_conflict_path(str(docs / "sub/a.txt"), ServerOptions("http://other:2"))
     assert (asked.node.url, asked.local) == ("http://other:2", None)

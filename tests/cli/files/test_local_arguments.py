@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.cli import local_paths
-from aeorsync.cli.commands import Server
+from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import folder_target
@@ -198,7 +198,7 @@ def test_a_script_is_told_that_a_relative_path_no_longer_means_the_root(run, roo
 def test_a_path_with_dots_is_not_looked_up_on_the_server(monkeypatch, node, root):
     monkeypatch.setenv("AEORSYNC_URL", node.url)
     monkeypatch.setattr(local_paths, "run_with_client", lambda *_: pytest.fail("a name was sent"))
-    assert resolve_path("sub/../a.txt", Server()).path == f"{root}/a.txt"
+    assert resolve_path("sub/../a.txt", ServerOptions()).path == f"{root}/a.txt"
 
 
 @pytest.mark.usefixtures("docs")
@@ -207,7 +207,7 @@ def test_a_relative_path_does_not_take_a_given_key_to_another_server(monkeypatch
         unused.bind(("127.0.0.1", 0))
         usual = f"http://127.0.0.1:{unused.getsockname()[1]}"
         monkeypatch.setenv("AEORSYNC_URL", usual)
-        assert resolve_path("a.txt", Server(key="aeor_k_1")).node.url == usual
+        assert resolve_path("a.txt", ServerOptions(key="aeor_k_1")).node.url == usual
 
 
 @pytest.mark.usefixtures("docs")
