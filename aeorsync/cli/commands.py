@@ -122,7 +122,7 @@ shell_server_options: ContextVar[ServerOptions] = ContextVar("usual", default=Se
 
 
 @dataclass(frozen=True, repr=False, eq=False)  # the key is a secret
-class Caller(ServerOptions):
+class RequestOptions(ServerOptions):
     """The options of a command that sends a request and prints the response."""
 
     as_json: JsonOption = False

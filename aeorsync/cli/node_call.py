@@ -1,4 +1,4 @@
-"""Sends requests from commands to a running node. See `cli.commands.Caller`.
+"""Sends requests from commands to a running node. See `cli.commands.RequestOptions`.
 
 `send_request` sends one request and converts errors to a message and an exit code. `show` prints
 the response, either as JSON or as rendered by ``draw``.

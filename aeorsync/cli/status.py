@@ -6,7 +6,7 @@ from typing import Final
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import Reply
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
@@ -20,7 +20,7 @@ _TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_ver
 
 
 @commands.command("status")
-def status(*, caller: Caller) -> None:
+def status(*, caller: RequestOptions) -> None:
     """Show the status of a running node: peers, sync problems and conflicts."""
     reply = caller.request("GET", "/sync/status")
     conflicts = caller.request("GET", "/sync/conflicts")

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from typer.testing import CliRunner
 
-from aeorsync.cli.commands import Caller, Commands, ServerOptions, shell_server_options
+from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions, shell_server_options
 from aeorsync.config.settings import Target
 
 
@@ -38,7 +38,7 @@ def test_dataclass_fields_become_options_at_the_position_of_the_parameter() -> N
 
 
 def test_the_repr_of_a_caller_hides_the_key() -> None:
-    assert "aeor_k_1" not in repr(Caller(key="aeor_k_1"))
+    assert "aeor_k_1" not in repr(RequestOptions(key="aeor_k_1"))
 
 
 def test_a_key_given_in_a_shell_is_used_with_the_server_of_that_shell() -> None:

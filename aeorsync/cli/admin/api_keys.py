@@ -19,7 +19,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import user_id
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import say, table
@@ -60,7 +60,7 @@ def list_keys(
     revoked: Annotated[
         bool, typer.Option("--revoked", help="Include revoked and expired keys.")
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """List your keys, oldest first. A root key lists the keys of all users."""
     reply = list_visible_keys(caller.node)
@@ -89,7 +89,7 @@ def create(
     root: Annotated[
         bool, typer.Option("--root", help="Create a root key, which has full access.")
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Create an API key and show it once.
 
@@ -134,7 +134,7 @@ def revoke(
         bool, typer.Option("--with-made", help="Also revoke all keys created with this key.")
     ] = False,
     yes: YesOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Revoke a key permanently.
 
@@ -157,7 +157,7 @@ def rename(
     name: KeyArgument,
     label: Annotated[str, typer.Argument(metavar="LABEL", help="The new label.")],
     *,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Change the label of a key."""
     found = _find(caller.node, name)

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
-from aeorsync.cli.commands import Caller, Commands, ServerOptions
+from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
 from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, say_json
@@ -37,7 +37,7 @@ def certificates() -> None:
 
 
 @certificates.command("list")
-def list_certificates(*, caller: Caller) -> None:
+def list_certificates(*, caller: RequestOptions) -> None:
     """Show the certificate authority's fingerprint and the certificates it has signed."""
     caller.show(caller.request("GET", "/sync/certificates"), _render_certificates)
 
@@ -62,7 +62,7 @@ def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
 
 
 @certificates.command("revoke", epilog=EPILOG)
-def revoke(node: MemberArgument, *, yes: YesOption = False, caller: Caller) -> None:
+def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Revoke a node's certificate. The node keeps its files.
 
     The node is excluded from the cluster until it is given a new key.

@@ -6,7 +6,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -43,7 +43,7 @@ def fork() -> None:
 
 
 @fork.command("list")
-def list_forks(*, caller: Caller) -> None:
+def list_forks(*, caller: RequestOptions) -> None:
     """List the forks, oldest first."""
     forks = run_with_client(caller.node, lambda client: client.forks())
     caller.show({"items": _plain(forks)}, _draw_list)
@@ -61,7 +61,7 @@ def create(
             help="Start from this snapshot instead of the current state.",
         ),
     ] = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Create a fork. Use it by passing --fork to ls, cat, get, put and rm."""
     created = run_with_client(caller.node, lambda client: client.fork(name, base))
@@ -71,14 +71,14 @@ def create(
 
 
 @fork.command("changes")
-def changes(fork: ForkArgument, *, caller: Caller) -> None:
+def changes(fork: ForkArgument, *, caller: RequestOptions) -> None:
     """Show what was changed in a fork."""
     found = run_with_client(caller.node, lambda client: client.changes(fork=fork))
     caller.show({"items": _plain(found)}, _draw_changes)
 
 
 @fork.command("promote")
-def promote(fork: ForkArgument, *, caller: Caller) -> None:
+def promote(fork: ForkArgument, *, caller: RequestOptions) -> None:
     """Apply a fork's changes and delete the fork. Conflicting changes are both kept."""
     done = run_with_client(caller.node, lambda client: client.promote(fork))
     text = f"{count(done.changed, 'path')} changed"
@@ -93,7 +93,7 @@ def promote(fork: ForkArgument, *, caller: Caller) -> None:
 
 
 @fork.command("abandon")
-def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: Caller) -> None:
+def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a fork and discard its changes permanently."""
     confirm_at_terminal(
         f"Delete the fork {printable(fork)}? Its changes cannot be restored.", is_agreed=yes

@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import count
@@ -126,7 +126,7 @@ def peers() -> None:
 
 
 @peers.command("list")
-def list_peers(*, caller: Caller) -> None:
+def list_peers(*, caller: RequestOptions) -> None:
     """List the peers of a node, with their states."""
     none = Text(f"No peers. To add one: {_example_link(caller.node)}", "dim")
     caller.show(
@@ -142,14 +142,14 @@ def add(
     ],
     *,
     terms: PeerOptions,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Connect a node to another node in its cluster."""
     caller.show(add_peer(caller, address, terms), lambda peer: [peers_table([peer])])
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
-def add_peer(caller: Caller, address: str, options: PeerOptions) -> Reply:
+def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> Reply:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
@@ -162,7 +162,7 @@ def change(
     *,
     address: Annotated[str | None, typer.Option(help="The peer's new address.")] = None,
     terms: PeerOptions,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Change a peer connection. Omitted options are unchanged."""
     body = terms.to_request_fields() | ({} if address is None else {"address": address})
@@ -174,7 +174,7 @@ def change(
 
 
 @peers.command("remove")
-def remove(peer: NodeArgument, *, caller: Caller) -> None:
+def remove(peer: NodeArgument, *, caller: RequestOptions) -> None:
     """Remove a peer connection. Both nodes keep their files."""
     removed = find_node(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
@@ -187,7 +187,7 @@ def decide(
         str, typer.Argument(metavar="delete|keep", help="What to do with the files.")
     ],
     *,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Delete or keep files that were deleted elsewhere during a long outage.
 
@@ -204,18 +204,18 @@ def decide(
 
 
 @peers.command("pull")
-def pull(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
+def pull(peer: AnyNodeArgument = None, *, caller: RequestOptions) -> None:
     """Pull changes from peers now, and wait until done."""
     _trigger_sync_cycle(caller, peer, "pull")
 
 
 @peers.command("push")
-def push(peer: AnyNodeArgument = None, *, caller: Caller) -> None:
+def push(peer: AnyNodeArgument = None, *, caller: RequestOptions) -> None:
     """Push changes to peers now, and wait until done."""
     _trigger_sync_cycle(caller, peer, "push")
 
 
-def _trigger_sync_cycle(caller: Caller, peer: str | None, direction: str) -> None:
+def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str) -> None:
     query = {"direction": direction}
     if peer is not None:
         query["peer"] = find_node(caller.node, peer)["node_id"]

@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.text import count, format_time, table
@@ -52,7 +52,7 @@ def policies() -> None:
 
 
 @policies.command("list")
-def list_policies(*, caller: Caller) -> None:
+def list_policies(*, caller: RequestOptions) -> None:
     """List folder policies. For each setting, the nearest folder that sets it applies."""
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. To create one: {example}", "dim")
@@ -102,7 +102,7 @@ def change(
         str | None,
         typer.Option(metavar="TIME", help="How long to keep replaced versions, such as 90d."),
     ] = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Set a folder's policy. Omitted options are unchanged; pass none to clear one."""
     given = {
@@ -129,7 +129,7 @@ def change(
 
 
 @policies.command("diverged")
-def diverged(*, caller: Caller) -> None:
+def diverged(*, caller: RequestOptions) -> None:
     """List changes that are not replicated because this node is not an allowed writer."""
     found: list[dict[str, Any]] = []
     after: str | None = ""
@@ -141,7 +141,7 @@ def diverged(*, caller: Caller) -> None:
 
 
 @policies.command("remove")
-def remove(folder: FolderArgument, *, caller: Caller) -> None:
+def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
     reply = caller.request("DELETE", f"{_URL}?path={quote(require_path(folder))}")
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])

@@ -18,7 +18,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.api_keys import list_visible_keys
 from aeorsync.cli.amounts import parse_size
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import explaining_unsynced
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request
@@ -118,7 +118,7 @@ def share(
     *,
     wish: LinkOptions,
     is_list: Annotated[bool, typer.Option("--list", help="List existing links.")] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Create a public link for viewing, downloading or uploading files without a key."""
     if is_list == (path is not None) or (is_list and wish != LinkOptions()):

@@ -8,7 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -53,7 +53,7 @@ commands.add_typer(snapshots, name="snapshot", epilog=EPILOG)
 
 
 @snapshots.command("list")
-def list_snapshots(*, caller: Caller) -> None:
+def list_snapshots(*, caller: RequestOptions) -> None:
     """List the snapshots, oldest first."""
     caller.show(caller.request("GET", "/versions/snapshots"), _draw_list)
 
@@ -62,14 +62,14 @@ def list_snapshots(*, caller: Caller) -> None:
 def create(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the new snapshot.")],
     *,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Take a snapshot of all files. This is instant and uses almost no space."""
     caller.show(caller.request("POST", "/versions/snapshots", {"name": name}), _draw_created)
 
 
 @snapshots.command("delete")
-def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Caller) -> None:
+def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a snapshot on all nodes. Files that exist only in it are lost."""
     confirm_at_terminal(
         f"Delete the snapshot {printable(snapshot)}? Files that exist only in it cannot be "
@@ -81,7 +81,7 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Caller
 
 
 @snapshots.command("restore", epilog=EPILOG)
-def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Caller) -> None:
+def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: RequestOptions) -> None:
     """Restore all files, or one path, from a snapshot. The current state is saved first."""
     if path == "":
         # For example from an unset variable of a script.

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import table
@@ -57,7 +57,7 @@ def users() -> None:
 
 
 @users.command("list")
-def list_users(*, caller: Caller) -> None:
+def list_users(*, caller: RequestOptions) -> None:
     """List the users, oldest first."""
     none = Text(
         "No users. To add one: aeorsync users add NAME --write PATH --with-key LABEL", "dim"
@@ -80,7 +80,7 @@ def add(
             "--with-key", metavar="LABEL", help="Also create a key for the user and show it."
         ),
     ] = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
     body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
@@ -114,7 +114,7 @@ def change(
             "--no-rules", help="Remove the user's rules, so only each key's own rules apply."
         ),
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Change a user. Any rules given replace all existing rules."""
     node = caller.node
@@ -136,7 +136,7 @@ def change(
 
 
 @users.command("remove", epilog=EPILOG)
-def remove(user: UserArgument, *, yes: YesOption = False, caller: Caller) -> None:
+def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a user and revoke all their keys. Their files are kept.
 
     To suspend a user instead, use aeorsync users set --disable.

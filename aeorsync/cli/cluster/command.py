@@ -17,7 +17,7 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -82,7 +82,7 @@ def push() -> None:
 
 
 @cluster.command("status")
-def status(*, caller: Caller) -> None:
+def status(*, caller: RequestOptions) -> None:
     """Show all nodes of the cluster and anything that needs attention.
 
     For details on one node's peer connections, use aeorsync status.
@@ -114,7 +114,7 @@ def join(
     merge: Annotated[
         bool, typer.Option("--merge", help="Merge this node's cluster with the other one.")
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Join a running node to another node's cluster, keeping its files.
 
@@ -141,7 +141,7 @@ def join(
 
 
 @cluster.command("info")
-def info(*, caller: Caller) -> None:
+def info(*, caller: RequestOptions) -> None:
     """Show a node's name, id, address and cluster."""
     status = caller.request("GET", "/sync/status")
     details = {
@@ -155,7 +155,7 @@ def info(*, caller: Caller) -> None:
 
 
 @cluster.command("remove")
-def remove(name: MemberArgument, *, yes: YesOption = False, caller: Caller) -> None:
+def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Permanently remove a lost node. Other nodes stop waiting for it and reject it.
 
     To only stop syncing between two nodes, use aeorsync peers remove.
@@ -185,7 +185,7 @@ def leave(
         bool, typer.Option("--remove", help="Remove the node permanently when done.")
     ] = False,
     yes: YesOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Hand over a running node's data to the others, so it can be shut down.
 
@@ -229,7 +229,7 @@ def add(
     ] = None,
     *,
     terms: peers.PeerOptions,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Connect a node to another node, like aeorsync peers add."""
     if role is not None and role not in _ROLES:
@@ -245,7 +245,7 @@ def set_role(
     name: MemberArgument,
     role: Annotated[str, typer.Argument(metavar="full|readonly", help="The node's role.")],
     *,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Set whether a node's changes are replicated, or it is a read-only replica."""
     if role not in _ROLES:
@@ -268,7 +268,7 @@ def push_config(
     ],
     *,
     join_token: JoinTokenOption = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Add a running node to this cluster, sending it keys, users, policies and members.
 

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands, ServerOptions
+from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
@@ -53,7 +53,7 @@ def conflicts() -> None:
 
 
 @conflicts.command("list")
-def list_conflicts(path: FolderArgument = "/", *, caller: Caller) -> None:
+def list_conflicts(path: FolderArgument = "/", *, caller: RequestOptions) -> None:
     """List the conflicts at and below a path."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
@@ -61,7 +61,7 @@ def list_conflicts(path: FolderArgument = "/", *, caller: Caller) -> None:
 
 
 @conflicts.command("show", epilog=EPILOG)
-def show(path: PathArgument, *, caller: Caller) -> None:
+def show(path: PathArgument, *, caller: RequestOptions) -> None:
     """Show the conflicting versions of a path, with author, time and size."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
 
@@ -105,7 +105,7 @@ def resolve(
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only show what would be resolved.")
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Resolve conflicts for everyone. aeorsync restore recovers discarded versions."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
@@ -137,7 +137,7 @@ def keep_both(
         ),
     ] = None,
     all_: AllOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Resolve conflicts, saving the other versions as copies in the same folder."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415
@@ -162,7 +162,7 @@ def undo(
             help="The version that resolved the conflict. (default: the current version)",
         ),
     ] = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Reopen resolved conflicts, unless the files have changed since."""
     from aeorsync.cli.conflicts import work  # noqa: PLC0415

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.file_client import (
     ServerPath,
@@ -87,7 +87,7 @@ def invite(
             help="Merge the local folder into an existing folder of the same name on the node.",
         ),
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Invite another computer, a phone or a node with a single-use code.
 
@@ -108,7 +108,7 @@ def invite(
     with ensure_node_running(
         first, may_start=may_start, is_named=is_named, has_service=not no_service
     ):
-        caller = Caller(caller.url, caller.key, caller.profile, caller.as_json)
+        caller = RequestOptions(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
         if path is not None:
             target, body["path"] = _folder(path, caller, has_service=not no_service, may_merge=yes)
@@ -143,7 +143,7 @@ def _create_invitation(target: Target, body: dict[str, Any]) -> Reply:
 
 
 def _folder(
-    text: str, caller: Caller, *, has_service: bool, may_merge: bool
+    text: str, caller: RequestOptions, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Resolve a folder argument to a node and a path on it."""
     is_url = text.startswith(_URLS)
@@ -214,7 +214,7 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
 
 
 def _set_up_sync(
-    local: Path, caller: Caller, *, has_service: bool, may_merge: bool
+    local: Path, caller: RequestOptions, *, has_service: bool, may_merge: bool
 ) -> tuple[Target, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
     from aeorsync.cli.devices.folder_setup import configured_folders, set_up_folder  # noqa: PLC0415

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands, ServerOptions
+from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
@@ -72,7 +72,7 @@ commands = Commands()
 
 
 @commands.command("mkdir", epilog=MKDIR_EPILOG)
-def mkdir(paths: PathsArgument, *, caller: Caller) -> None:
+def mkdir(paths: PathsArgument, *, caller: RequestOptions) -> None:
     """Create folders, including missing parents."""
     wanted = resolve_paths(paths, caller)
 
@@ -99,7 +99,7 @@ def mv(
     ],
     *,
     replace: ReplaceOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Move files, links and folders on the server, without transferring content."""
     *sources, to = _resolve_sources_and_target(paths, caller)
@@ -158,7 +158,7 @@ def cp(
     ],
     *,
     replace: ReplaceOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Copy files, links and folders on the server, without transferring content.
 
@@ -214,7 +214,7 @@ def ln(
     ],
     path: PathArgument,
     *,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
@@ -235,7 +235,7 @@ def rm(
     ] = False,
     yes: YesOption = False,
     fork: ForkOption = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Delete files, links and folders. They can be restored for a limited time.
 

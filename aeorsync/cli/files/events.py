@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, Reply
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
@@ -67,7 +67,7 @@ def events(
     count: Annotated[
         int | None, typer.Option("--count", "-n", min=1, help="Exit after this many events.")
     ] = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Follow a server's events live. With --json, print one object per line."""
     for word in set(kind or ()) - set(KINDS):
@@ -103,7 +103,7 @@ def trigger(
     force: Annotated[
         bool, typer.Option("--force", help="Sync even if the nodes' clocks disagree.")
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Make a server sync with its peers now, and wait until done."""
     if direction not in {"pull", "push"}:

@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,
@@ -92,7 +92,7 @@ def find(  # noqa: PLR0913  # one parameter a flag
     ] = False,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Find files, links and folders at any depth."""
     where = resolve_path(path, caller)

@@ -12,7 +12,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment, parse_moment
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ServerPath, explaining_unsynced, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
@@ -79,7 +79,7 @@ def history(
         bool,
         typer.Option("--commands", help="For a directory: print a restore command for each line."),
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Show the versions of a file, or the timeline of a directory, newest first.
 

@@ -10,7 +10,7 @@ from rich.console import RenderableType
 from rich.text import Text
 from rich.tree import Tree
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -122,7 +122,7 @@ def ls(  # noqa: PLR0913  # one parameter a flag
     at: AtOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """List a folder, or show a file."""
     where = resolve_path(path, caller)
@@ -237,7 +237,7 @@ def tree(
     depth: Annotated[int, typer.Option(min=1, metavar="N", help="Maximum depth to show.")] = 100,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Show a folder and its contents as a tree."""
     where = resolve_path(path, caller)
@@ -262,7 +262,7 @@ def stat(
     version: VersionOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Show the metadata of a path."""
     where = resolve_path(path, caller)

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
@@ -45,7 +45,7 @@ def restore(
         bool, typer.Option("--dry-run", help="Only show what would change.")
     ] = False,
     yes: YesOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Restore deleted files, or return a file or folder to an earlier state.
 

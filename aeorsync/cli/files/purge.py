@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request, show
@@ -89,7 +89,7 @@ def purge(
         bool, typer.Option("--status", help="Only show which nodes have not finished purging.")
     ] = False,
     yes: YesOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Permanently remove a path and its version history from all nodes and snapshots.
 
@@ -143,7 +143,7 @@ def purge(
         raise CommandError("the purge is not complete", Exit.PROBLEMS, is_reported=True)
 
 
-def _show_status(path: str | None, caller: Caller) -> None:
+def _show_status(path: str | None, caller: RequestOptions) -> None:
     """Show all purges, or those that concern a path; fail while a node has not done one."""
     where = None if path is None else resolve_path(path, caller)
     reply = send_request(caller.node if where is None else where.node, "GET", PURGES)

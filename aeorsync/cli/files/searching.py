@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, cast
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.output.text import name, say, say_json
 from aeorsync.cli.path_arguments import resolve_path
@@ -60,7 +60,7 @@ def search(
     all_nodes: Annotated[
         bool, typer.Option("--all-nodes", help="Also search the other nodes of the cluster.")
     ] = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Search files by name and content."""
     where = resolve_path(folder, caller)

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands, ServerOptions
+from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -120,7 +120,7 @@ def get(  # noqa: PLR0913  # one parameter a flag
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
     quiet: QuietOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Download files and folders, skipping those that are already up to date."""
     from aeorsync.cli.files import get  # noqa: PLC0415
@@ -169,7 +169,7 @@ def put(
     ] = None,
     fork: ForkOption = None,
     quiet: QuietOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Upload files, folders or standard input."""
     from aeorsync.cli.files import put  # noqa: PLC0415

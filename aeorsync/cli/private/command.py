@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Caller, Commands
+from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
@@ -50,7 +50,7 @@ def private() -> None:
 
 
 @private.command("list")
-def list_passphrases(root: RootArgument, *, caller: Caller) -> None:
+def list_passphrases(root: RootArgument, *, caller: RequestOptions) -> None:
     """List the names of a private folder's passphrases."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 
@@ -70,7 +70,7 @@ def passphrase(
             "you enter the recovery passphrase)",
         ),
     ] = None,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Change a passphrase.
 
@@ -90,7 +90,7 @@ def invite(
     name: Annotated[
         str, typer.Option("--name", metavar="NAME", help="Name of the person to invite.")
     ],
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Generate a passphrase for another person.
 
@@ -110,7 +110,7 @@ def remove(
     ],
     *,
     yes: YesOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Remove someone's passphrase. Revoke their API key first.
 
@@ -123,7 +123,7 @@ def remove(
 
 
 @private.command("renew")
-def renew(root: RootArgument, *, yes: YesOption = False, caller: Caller) -> None:
+def renew(root: RootArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Re-encrypt a folder with a new key, and replace all passphrases.
 
     All files are downloaded and uploaded again. Old versions remain encrypted with the old key for
@@ -147,7 +147,7 @@ def convert(
     ],
     *,
     yes: YesOption = False,
-    caller: Caller,
+    caller: RequestOptions,
 ) -> None:
     """Make an existing folder private, and remove its plaintext from all nodes.
 
@@ -178,7 +178,7 @@ def _local(text: str) -> Path:
 
 
 @private.command("path")
-def path(path: PathArgument, *, caller: Caller) -> None:
+def path(path: PathArgument, *, caller: RequestOptions) -> None:
     """Print the encrypted form of a path, for use in policies and key rules."""
     from aeorsync.cli.private import work  # noqa: PLC0415
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.commands import Caller
+from aeorsync.cli.commands import RequestOptions
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
@@ -47,7 +47,7 @@ _MAX_COPIES: Final = 100
 """A purge names at most this many other paths with the same content."""
 
 
-def convert_folder(local: Path, where: ServerPath, caller: Caller, *, is_agreed: bool) -> None:
+def convert_folder(local: Path, where: ServerPath, caller: RequestOptions, *, is_agreed: bool) -> None:
     """Make a folder private on the node and on this machine.
 
     Raises:
