@@ -17,7 +17,7 @@ _UTF_8_MODE = ("-X", "utf8")
 
 def main() -> int:
     """Run the command of ``sys.argv``; return the exit code, or exit with it."""
-    _open_all_streams()
+    _reexec_if_stream_closed()
     _read_names_as_utf8()
     escape_unencodable_output()
     # Imported here: most of the time that a command takes goes into loading it.
@@ -33,7 +33,7 @@ def main() -> int:
         gc.freeze()
 
 
-def _open_all_streams() -> None:
+def _reexec_if_stream_closed() -> None:
     """Re-execute this process if a standard stream is closed, for example by ``>&-``.
 
     Otherwise the next opened file would get the stream's descriptor and receive the output.
