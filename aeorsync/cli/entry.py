@@ -18,7 +18,7 @@ _UTF_8_MODE = ("-X", "utf8")
 def main() -> int:
     """Run the command of ``sys.argv``; return the exit code, or exit with it."""
     _reexec_if_stream_closed()
-    _read_names_as_utf8()
+    _reexec_in_utf8_mode()
     escape_unencodable_output()
     # Imported here: most of the time that a command takes goes into loading it.
     from aeorsync.cli.run import run  # noqa: PLC0415
@@ -47,7 +47,7 @@ def _reexec_if_stream_closed() -> None:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606
 
 
-def _read_names_as_utf8() -> None:
+def _reexec_in_utf8_mode() -> None:
     """Re-execute this process in UTF-8 mode if its locale uses another encoding."""
     if sys.getfilesystemencoding() != "utf-8" and not sys.flags.utf8_mode and sys.executable:
         # The locale that decoded these words encodes them again: the new process gets their bytes.
