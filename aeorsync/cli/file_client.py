@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_GRACE_S: Final = 2.0
+_INTERRUPT_GRACE_S: Final = 2.0
 """The time allowed for cleanup after Ctrl-C."""
 
 ForkOption = Annotated[
@@ -204,7 +204,7 @@ def run_with_client(
         def interrupt() -> None:
             if task is not None:
                 task.cancel()
-            loop.call_later(_GRACE_S, os._exit, Exit.INTERRUPTED)
+            loop.call_later(_INTERRUPT_GRACE_S, os._exit, Exit.INTERRUPTED)
 
         loop.add_signal_handler(signal.SIGINT, interrupt)
         async with AsyncClient(
