@@ -61,7 +61,7 @@ AtOption = Annotated[
 
 
 @dataclass(slots=True, repr=False)
-class Secrets:
+class CachedSecrets:
     """The cached passphrase and key of a private folder, so that a command prompts once."""
 
     passphrase: str | None = None
@@ -84,7 +84,7 @@ class ServerPath:
     is_folder: bool
     local: Path | None = None
     is_copy: bool = False
-    secrets: Secrets = field(default_factory=Secrets, compare=False)
+    secrets: CachedSecrets = field(default_factory=CachedSecrets, compare=False)
 
 
 def require_path(text: str, server: ServerOptions | None = None) -> str:
