@@ -103,11 +103,11 @@ def require_path(text: str, server: ServerOptions | None = None) -> str:
             Exit.USAGE,
         )
     if not text.startswith(("http://", "https://")):
-        require_no_private_names(text, lambda name: server is None or name in _top_names(server))
+        require_no_private_names(text, lambda name: server is None or name in _list_root_names(server))
     return text
 
 
-def _top_names(server: ServerOptions) -> set[str]:
+def _list_root_names(server: ServerOptions) -> set[str]:
     async def names(client: "AsyncClient") -> set[str]:
         return {one.path.removeprefix("/") async for one in client.list("/")}
 
