@@ -120,7 +120,7 @@ def starts_with_dot(text: str) -> bool:
 
 
 @contextmanager
-def explaining_unsynced(where: ServerPath) -> Iterator[None]:
+def hint_if_not_synced_yet(where: ServerPath) -> Iterator[None]:
     """Add to a "not found" error that the local path exists, if only the server lacks it."""
     try:
         yield

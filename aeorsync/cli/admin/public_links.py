@@ -19,7 +19,7 @@ from rich.text import Text
 from aeorsync.cli.admin.api_keys import list_visible_keys
 from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import RequestOptions, Commands
-from aeorsync.cli.file_client import explaining_unsynced
+from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, Reply, send_request
 from aeorsync.cli.output.text import aligned_lines, count, say
@@ -131,7 +131,7 @@ def share(
         return
     what = resolve_path(path, caller)
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
-    with explaining_unsynced(what):
+    with hint_if_not_synced_yet(what):
         created = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
     caller.show({name: created[name] for name in _MADE}, _draw_made)
     for text in created.get("warnings", ()):

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment, parse_moment
 from aeorsync.cli.commands import RequestOptions, Commands
-from aeorsync.cli.file_client import ServerPath, explaining_unsynced, is_folder
+from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
 from aeorsync.cli.node_call import CommandError, Reply, show
@@ -89,7 +89,7 @@ def history(
     where = resolve_path(path, caller)
     before_ms = None if before is None else parse_moment(before, "--before")
     try:
-        with explaining_unsynced(where):
+        with hint_if_not_synced_yet(where):
             found = run_on_paths(
                 [where], lambda client: _read(client, where, limit, before_ms), PrivateCheck.MARKER
             )

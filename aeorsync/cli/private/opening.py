@@ -11,7 +11,7 @@ A folder that this machine syncs privately is never taken for a plain one, whate
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
-from aeorsync.cli.file_client import ServerPath, explaining_unsynced, run_with_client
+from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
@@ -45,7 +45,7 @@ def run_on_paths(
 
         return await work(await route(client, wanted, check, goal))
 
-    with explaining_unsynced(first):
+    with hint_if_not_synced_yet(first):
         try:
             return run_with_client(first.node, routed, consistency)
         except PassphraseNeededError as locked:
