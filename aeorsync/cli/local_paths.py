@@ -58,7 +58,7 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
         raise CommandError(f"{text!r}: {error.message}", Exit.USAGE) from error
     node = node_of(synced.note, server)
     if not is_explicit:
-        advice = f"For the local path, write {_with_dot(synced.local)}"
+        advice = f"For the local path, write {_explicit_relative_path(synced.local)}"
         try:
             is_on_server = _means_server_path(text, synced, server, node)
         except CommandError as error:
@@ -74,7 +74,7 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
     return ServerPath(node, path, text.endswith("/"), synced.local)
 
 
-def _with_dot(local: Path) -> str:
+def _explicit_relative_path(local: Path) -> str:
     relative = os.path.relpath(local)
     return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
 
