@@ -56,7 +56,7 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
         path = paths.parse(synced.path)
     except (BadRequestError, NotFoundError) as error:
         raise CommandError(f"{text!r}: {error.message}", Exit.USAGE) from error
-    node = node_of(synced.note, server)
+    node = server_of_synced_folder(synced.note, server)
     if not is_explicit:
         advice = f"For the local path, write {_explicit_relative_path(synced.local)}"
         try:
@@ -79,7 +79,7 @@ def _explicit_relative_path(local: Path) -> str:
     return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
 
 
-def node_of(status: StatusRecord, server: ServerOptions) -> Target:
+def server_of_synced_folder(status: StatusRecord, server: ServerOptions) -> Target:
     """Return the server of a synced folder, with the key from the options or a login."""
     if (server.url is not None or server.profile is not None) and status.is_at(server.node.url):
         return server.node

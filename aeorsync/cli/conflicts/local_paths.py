@@ -13,7 +13,7 @@ from pathlib import Path
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.hashes import hash_of
-from aeorsync.cli.local_paths import node_of
+from aeorsync.cli.local_paths import server_of_synced_folder
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
@@ -38,7 +38,7 @@ def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
     )
     if found is None:
         return resolve_path(text, server)
-    node = node_of(found.note, server)
+    node = server_of_synced_folder(found.note, server)
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 
 
