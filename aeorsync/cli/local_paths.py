@@ -93,7 +93,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
     is_only_local = text.startswith("~") or ".." in names
     if is_only_local or target.is_unconfigured() or (is_same_path and server.node == node):
         return False
-    if not text.startswith("/") and _has_key_of_other(node, synced.note, server):
+    if not text.startswith("/") and _would_send_foreign_key(node, synced.note, server):
         return True
     is_private = synced.note.is_private
     if (above := len(names) - len(synced.relative.parts)) > 0:  # it names the folder itself
@@ -106,7 +106,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
     return not run_with_client(node, lambda client: _is_known(client, first))
 
 
-def _has_key_of_other(node: Target, status: StatusRecord, server: ServerOptions) -> bool:
+def _would_send_foreign_key(node: Target, status: StatusRecord, server: ServerOptions) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
     return is_same_key and not (status.is_at(server.node.url) or target.is_stored(node))
