@@ -97,8 +97,8 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
         return True
     is_private = synced.note.is_private
     if (above := len(names) - len(synced.relative.parts)) > 0:  # it names the folder itself
-        return _has_path(server.node, names[:above], is_secret=False)
-    if os.path.lexists(names[0]) or not _has_path(server.node, names[:1], is_secret=is_private):
+        return _server_has_path(server.node, names[:above], is_secret=False)
+    if os.path.lexists(names[0]) or not _server_has_path(server.node, names[:1], is_secret=is_private):
         return False
     if is_private:  # its node must not receive the name
         return True
@@ -112,7 +112,7 @@ def _would_send_foreign_key(node: Target, status: StatusRecord, server: ServerOp
     return is_same_key and not (status.is_at(server.node.url) or target.is_stored(node))
 
 
-def _has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
+def _server_has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
     """Whether a server has a path. A secret path is one name, and is looked up in a listing."""
 
     async def has(client: "BaseClient") -> bool:
