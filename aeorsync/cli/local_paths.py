@@ -103,7 +103,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
     if is_private:  # its node must not receive the name
         return True
     first = synced.path.rsplit("/", len(names) - 1)[0]
-    return not run_with_client(node, lambda client: _is_known(client, first))
+    return not run_with_client(node, lambda client: _exists_or_is_in_trash(client, first))
 
 
 def _would_send_foreign_key(node: Target, status: StatusRecord, server: ServerOptions) -> bool:
@@ -129,7 +129,7 @@ def _server_has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -
     return run_with_client(node, has)
 
 
-async def _is_known(client: "BaseClient", path: str) -> bool:
+async def _exists_or_is_in_trash(client: "BaseClient", path: str) -> bool:
     """Whether a path exists on the server or is in its trash."""
     try:
         return await client.exists(path) or bool(await client.trash(path, 1))
