@@ -137,7 +137,7 @@ async def _exists_or_is_in_trash(client: "BaseClient", path: str) -> bool:
         return False
 
 
-def say_unless_syncing(local: Path) -> None:
+def warn_unless_syncing(local: Path) -> None:
     """Warn that a server change has not reached a local path, unless a client is syncing it."""
     for synced in find_synced(str(local))[:1]:
         folder = printable(synced.note.local)

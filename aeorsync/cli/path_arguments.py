@@ -46,9 +46,9 @@ def _has_synced_folders() -> bool:
 def say_pending(changed: Sequence[ServerPath]) -> None:
     """Report when a change on the server will not reach the local paths right away."""
     if local := [one.local for one in changed if one.local is not None]:
-        from aeorsync.cli.local_paths import say_unless_syncing  # noqa: PLC0415  # loaded by now
+        from aeorsync.cli.local_paths import warn_unless_syncing  # noqa: PLC0415  # loaded by now
 
-        say_unless_syncing(local[0])
+        warn_unless_syncing(local[0])
 
 
 def resolve_paths(texts: Sequence[str], server: ServerOptions) -> list[ServerPath]:
