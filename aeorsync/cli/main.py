@@ -17,7 +17,7 @@ from aeorsync import __version__
 from aeorsync.cli import plain_values
 from aeorsync.cli.output.help_text import Command, Group
 
-_MODULES: Final = {
+_COMMAND_MODULES: Final = {
     "Files on a server": {
         "login": "admin.login",
         "logout": "admin.login",
@@ -120,7 +120,7 @@ class _Commands(Group):
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401  # typer's
         super().__init__(**options)
-        for panel, modules in _MODULES.items():
+        for panel, modules in _COMMAND_MODULES.items():
             for name, module in modules.items():
                 self.add_command(_LazyCommand(name, module, rich_help_panel=panel))
         self.add_command(_LazyCommand("snapshot", "admin.snapshots", hidden=True))
