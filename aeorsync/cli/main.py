@@ -115,7 +115,7 @@ class _LazyCommand(Command):
         return (ast.get_docstring(found) or "").partition("\n\n")[0]
 
 
-class _Commands(Group):
+class _RootGroup(Group):
     """All commands."""
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401  # typer's
@@ -136,7 +136,7 @@ class _Commands(Group):
 plain_values.install()
 app = typer.Typer(
     name="aeorsync",
-    cls=_Commands,
+    cls=_RootGroup,
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,
