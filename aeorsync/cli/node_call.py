@@ -73,7 +73,7 @@ ProfileOption = Annotated[
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 
 DEADLINE_S: Final = 30.0
-_ANSWERS: Final = FailedError | FullError | QuorumError
+_SERVER_SIDE_ERRORS: Final = FailedError | FullError | QuorumError
 """Errors that come from a reachable server."""
 _CODES: Final = {
     NotFoundError: Exit.NOT_FOUND,
@@ -105,7 +105,7 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
         return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
         # A server that responded is running, so do not explain how to start one.
-        steps = "" if isinstance(error, _ANSWERS) else hints.first_steps(node)
+        steps = "" if isinstance(error, _SERVER_SIDE_ERRORS) else hints.first_steps(node)
         return CommandError(error.message + steps, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnconfirmedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
