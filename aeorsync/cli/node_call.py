@@ -75,7 +75,7 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.
 DEADLINE_S: Final = 30.0
 _SERVER_SIDE_ERRORS: Final = FailedError | FullError | QuorumError
 """Errors that come from a reachable server."""
-_CODES: Final = {
+_EXIT_CODES: Final = {
     NotFoundError: Exit.NOT_FOUND,
     ForgedError: Exit.PROBLEMS,
     OtherFolderError: Exit.FOLDER_GONE,
@@ -118,7 +118,7 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
 
 def exit_code_of(error: Exception) -> int:
     """Return the exit code for an error that does not specify one."""
-    return next((code for kind, code in _CODES.items() if isinstance(error, kind)), Exit.FAILED)
+    return next((code for kind, code in _EXIT_CODES.items() if isinstance(error, kind)), Exit.FAILED)
 
 
 def error_text(error: AeorError | OSError) -> str:
