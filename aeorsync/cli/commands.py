@@ -29,7 +29,7 @@ from aeorsync.cli.node_call import (
     JsonOption,
     KeyOption,
     ProfileOption,
-    Reply,
+    JsonResponse,
     UrlOption,
     send_request,
     show,
@@ -129,10 +129,10 @@ class RequestOptions(ServerOptions):
 
     def request(
         self, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
-    ) -> Reply:
+    ) -> JsonResponse:
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
-    def show(self, reply: Reply, draw: "Callable[[Reply], Iterable[RenderableType]]") -> None:
+    def show(self, reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]") -> None:
         """Print a response as text or as JSON."""
         show(reply, draw, as_json=self.as_json)

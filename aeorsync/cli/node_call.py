@@ -40,7 +40,7 @@ from aeorsync.runtime.redact import printable
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-Reply = dict[str, Any]
+JsonResponse = dict[str, Any]
 """The JSON object in a node's response."""
 
 UrlOption = Annotated[
@@ -131,7 +131,7 @@ def error_text(error: AeorError | OSError) -> str:
 
 def send_request(
     node: Target, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
-) -> Reply:
+) -> JsonResponse:
     """Send one request to a node.
 
     Raises:
@@ -160,7 +160,7 @@ def send_request(
 
 
 def show(
-    reply: Reply, draw: "Callable[[Reply], Iterable[RenderableType]]", *, as_json: bool
+    reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]", *, as_json: bool
 ) -> None:
     """Print a response as rendered by ``draw``, or as one line of JSON."""
     if as_json:

@@ -7,7 +7,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import RequestOptions, Commands
-from aeorsync.cli.node_call import Reply
+from aeorsync.cli.node_call import JsonResponse
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
 from aeorsync.cli.undo_commands import node_command
@@ -32,7 +32,7 @@ def status(*, caller: RequestOptions) -> None:
     caller.show({**reply, **extra_fields}, lambda it: _render_status(it, caller.node))
 
 
-def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
+def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
     head = Text.assemble(
         ("aeorsync", "bold green"), f" {reply['version']} at ", (reply["url"], "bold")
     )
@@ -54,12 +54,12 @@ def _render_status(reply: Reply, node: Target) -> list[RenderableType]:
     return [*lines, Text(f"No peers. To add one: {link}", "dim")]
 
 
-def _format_node_name(reply: Reply) -> str:
+def _format_node_name(reply: JsonResponse) -> str:
     node = f"node {reply['node_id']}"
     return f"{printable(reply['name'])} ({node})" if reply.get("name") else node
 
 
-def _draw_absence(absence: Reply | None, node: Target) -> list[RenderableType]:
+def _draw_absence(absence: JsonResponse | None, node: Target) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
         return []
@@ -81,13 +81,13 @@ def _draw_absence(absence: Reply | None, node: Target) -> list[RenderableType]:
     ]
 
 
-def _draw_search(search: Reply | None) -> list[RenderableType]:
+def _draw_search(search: JsonResponse | None) -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
     problem = (search or {}).get("problem")
     return [Text(f"  search is unavailable: {printable(problem)}", "yellow")] if problem else []
 
 
-def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
+def _draw_exposed(keys: Sequence[JsonResponse], node: Target) -> list[RenderableType]:
     """Render the paths of keys found among the synced files, and the steps to take."""
     if not keys:
         return []
@@ -113,7 +113,7 @@ def _draw_exposed(keys: Sequence[Reply], node: Target) -> list[RenderableType]:
     ]
 
 
-def _draw_conflicts(reply: Reply, node: Target) -> Text:
+def _draw_conflicts(reply: JsonResponse, node: Target) -> Text:
     count = reply["conflict_count"]
     if not count:
         return Text("  no conflicts", "green")

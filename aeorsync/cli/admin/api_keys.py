@@ -20,7 +20,7 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import user_id
 from aeorsync.cli.commands import RequestOptions, Commands
-from aeorsync.cli.node_call import CommandError, Reply, send_request
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import say, table
 from aeorsync.cli.undo_commands import node_command
@@ -165,7 +165,7 @@ def rename(
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 
-def _draw_made(reply: Reply) -> list[RenderableType]:
+def _draw_made(reply: JsonResponse) -> list[RenderableType]:
     until = _format_date(reply["expires_at"])
     parts: list[RenderableType] = [
         Text(str(reply["key"]), "bold"),
@@ -183,12 +183,12 @@ def _draw_made(reply: Reply) -> list[RenderableType]:
     return parts
 
 
-def _is_root_key(key: Reply) -> bool:
+def _is_root_key(key: JsonResponse) -> bool:
     """Whether a new key belongs to root and has no rules."""
     return key["user_id"] == _ROOT and not key["rules"]
 
 
-def _list_all_users_keys(node: Target) -> Reply | None:
+def _list_all_users_keys(node: Target) -> JsonResponse | None:
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
         return send_request(node, "GET", "/auth/keys/admin")
@@ -198,7 +198,7 @@ def _list_all_users_keys(node: Target) -> Reply | None:
         return None
 
 
-def list_visible_keys(node: Target) -> Reply:
+def list_visible_keys(node: Target) -> JsonResponse:
     """Return the keys that the caller may see: those of all users, or only its own."""
     return _list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
 
@@ -260,7 +260,7 @@ def _format_permissions(key: dict[str, Any]) -> str:
     return "everything" if key["user_id"] == _ROOT else "same as its user"
 
 
-def _draw_revoked(reply: Reply) -> list[RenderableType]:
+def _draw_revoked(reply: JsonResponse) -> list[RenderableType]:
     others = reply["others"]
     more = f", along with {others} created with it" if others else ""
     return [Text(f"key {reply['key_id']} is revoked{more}")]

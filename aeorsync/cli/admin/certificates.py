@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
 from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
-from aeorsync.cli.node_call import JsonOption, Reply, UrlOption, to_command_error
+from aeorsync.cli.node_call import JsonOption, JsonResponse, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, say_json
 from aeorsync.core.auth.fingerprints import fingerprint
@@ -74,7 +74,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     warn_of_disconnected_peers(caller.node, besides=node_id)
 
 
-def _render_certificates(reply: Reply) -> list[RenderableType]:
+def _render_certificates(reply: JsonResponse) -> list[RenderableType]:
     rows = [
         (
             Text(item["name"] or str(item["node_id"]), "bold"),

@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     count,
@@ -102,7 +102,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
 
 
-def _draw_list(reply: Reply) -> list[RenderableType]:
+def _draw_list(reply: JsonResponse) -> list[RenderableType]:
     if not reply["items"]:
         return [Text("no forks", "dim")]
     rows = table("NAME", "MADE", "FROM", "ID")
@@ -116,7 +116,7 @@ def _draw_list(reply: Reply) -> list[RenderableType]:
     return [rows]
 
 
-def _draw_changes(reply: Reply) -> list[RenderableType]:
+def _draw_changes(reply: JsonResponse) -> list[RenderableType]:
     signs = {"added": "+", "deleted": "-"}
     lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in reply["items"]]
     return [Text(printable(line)) for line in lines] or [Text("nothing was changed", "dim")]

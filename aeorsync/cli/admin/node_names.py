@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.files.completing import is_plain, server_of
-from aeorsync.cli.node_call import CommandError, Reply, send_request
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.config.settings import Exit, Target
 from aeorsync.errors import AeorError
 
@@ -21,7 +21,7 @@ _LIST_OF: Final = {
 _DEADLINE_S: Final = 3.0
 
 
-def find_node(node: Target, name: str, route: str = PEERS) -> Reply:
+def find_node(node: Target, name: str, route: str = PEERS) -> JsonResponse:
     """Return the peer or member that the user named."""
     nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
@@ -29,14 +29,14 @@ def find_node(node: Target, name: str, route: str = PEERS) -> Reply:
     for field in _FIELDS:
         found = [one for one in nodes if one.get(field) and wanted in _spellings(one, field)]
         if len(found) == 1:
-            peer: Reply = found[0]
+            peer: JsonResponse = found[0]
             return peer
         if found:
             raise CommandError(f"{name} matches {len(found)} {kind}s; give a node id instead")
     raise CommandError(f"there is no {kind} {name}; see {command}", Exit.NOT_FOUND)
 
 
-def _spellings(node: Reply, field: str) -> tuple[str, ...]:
+def _spellings(node: JsonResponse, field: str) -> tuple[str, ...]:
     """Return how a person may write a value: an address also as ``host:port``."""
     value = str(node[field])
     return (value, value.partition("://")[2]) if field == "address" else (value,)

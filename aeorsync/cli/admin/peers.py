@@ -15,7 +15,7 @@ from rich.text import Text
 from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched
 from aeorsync.cli.commands import RequestOptions, Commands
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import count
 from aeorsync.cli.undo_commands import node_command
@@ -149,7 +149,7 @@ def add(
     warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
 
 
-def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> Reply:
+def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> JsonResponse:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
@@ -249,7 +249,7 @@ def _globs(flag: str, given: list[str] | None) -> list[str] | None:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 
 
-def _draw_removal(reply: Reply, readd_command: str) -> list[RenderableType]:
+def _draw_removal(reply: JsonResponse, readd_command: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
         reason = reply.get("reason") or "it does not respond"
@@ -259,7 +259,7 @@ def _draw_removal(reply: Reply, readd_command: str) -> list[RenderableType]:
     return [*lines, Text("to restore the connection:"), Text(f"    {readd_command}", "cyan")]
 
 
-def _readd_command(node: Target, peer: Reply) -> str:
+def _readd_command(node: Target, peer: JsonResponse) -> str:
     """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
     for flag, field in _FLAGS.items():

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import require_path
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.text import count, format_time, table
 from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.settings import Exit
@@ -157,7 +157,7 @@ def _names(text: str, advice: str) -> list[str] | None:
     return [] if names == [_ALL] else names
 
 
-def _drawn_diverged(reply: Reply) -> Iterable[RenderableType]:
+def _drawn_diverged(reply: JsonResponse) -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("No changes on this node are held back by a policy.")]
     rows = [
@@ -167,7 +167,7 @@ def _drawn_diverged(reply: Reply) -> Iterable[RenderableType]:
     return [*lines, Text(f"{count(reply['count'], 'path')} only on this node", "dim")]
 
 
-def _drawn_change(policy: Reply) -> Iterable[RenderableType]:
+def _drawn_change(policy: JsonResponse) -> Iterable[RenderableType]:
     yield _table([policy])
     if policy["writers"]:
         text = (
@@ -189,7 +189,7 @@ def _table(items: list[dict[str, Any]]) -> Table:
     return found
 
 
-def _copies(policy: Reply) -> str:
+def _copies(policy: JsonResponse) -> str:
     """Format a policy's number of copies and its zones. Empty if neither is set."""
     number, zones = policy.get("copies"), policy.get("zones")  # an older node has neither
     where = "" if zones is None else f"in {', '.join(zones) or 'all zones'}"

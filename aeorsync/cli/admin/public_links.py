@@ -21,7 +21,7 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import CommandError, Reply, send_request
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.text import aligned_lines, count, say
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_plain
@@ -163,7 +163,7 @@ def _item(key: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _draw_made(created: Reply) -> list[RenderableType]:
+def _draw_made(created: JsonResponse) -> list[RenderableType]:
     does = "upload files" if created["hand_in"] else "view and download"
     line = Text(str(created["url"]), "bold").append(
         f"     {does}, until {_format_day(created['expires_at'])}", "not bold"
@@ -192,7 +192,7 @@ def _describe_reachability(url: str) -> str:
     return "in your network" if address.is_private else ""
 
 
-def _draw_list(reply: Reply) -> list[RenderableType]:
+def _draw_list(reply: JsonResponse) -> list[RenderableType]:
     if not reply["items"]:
         return [Text("no links", "dim")]
     rows = []

@@ -10,7 +10,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import require_path
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -116,7 +116,7 @@ def latest_pre_restore(names: Sequence[str]) -> str:
     )
 
 
-def _draw_list(reply: Reply) -> Iterable[RenderableType]:
+def _draw_list(reply: JsonResponse) -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("no snapshots")]
     rows = [
@@ -131,12 +131,12 @@ def _draw_list(reply: Reply) -> Iterable[RenderableType]:
     return aligned_lines(("NAME", "MADE", "KIND", "ID"), rows)
 
 
-def _draw_created(reply: Reply) -> Iterable[RenderableType]:
+def _draw_created(reply: JsonResponse) -> Iterable[RenderableType]:
     word = "already exists, and nothing has changed since" if reply.get("duplicate") else "made"
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
 
-def _draw_restored(reply: Reply) -> Iterable[RenderableType]:
+def _draw_restored(reply: JsonResponse) -> Iterable[RenderableType]:
     private = skipped_private_lines(reply.get("private", ()))
     if not reply["changed"]:
         return [

@@ -14,7 +14,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.commands import RequestOptions, Commands
-from aeorsync.cli.node_call import CommandError, Reply, send_request
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import table
 from aeorsync.cli.undo_commands import node_command
@@ -177,7 +177,7 @@ def _key_command(node: Target, user: str) -> str:
     return node_command(node, "keys", "create", "LABEL", "--user", user)
 
 
-def _draw_added(reply: Reply, node: Target) -> list[RenderableType]:
+def _draw_added(reply: JsonResponse, node: Target) -> list[RenderableType]:
     parts: list[RenderableType] = [_table([reply])]
     key = reply.get("key")
     if key is None:

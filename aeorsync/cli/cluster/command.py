@@ -19,7 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, Reply, send_request, show
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
@@ -282,7 +282,7 @@ def push_config(
         send_request(other, "GET", "/sync/status"),
     )
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
-        reply: Reply = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
+        reply: JsonResponse = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
         text = f"{printable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
@@ -293,7 +293,7 @@ def push_config(
     caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
 
 
-def _draw_identity(details: Reply) -> list[RenderableType]:
+def _draw_identity(details: JsonResponse) -> list[RenderableType]:
     rows = [
         ("node", f"{details['name'] or ''} {details['node_id']}".strip()),
         ("address", details["address"]),
@@ -333,7 +333,7 @@ def _url(address: str, node: Target) -> str:
     )
 
 
-def _draw_joined(reply: Reply, requested: str, other: str) -> list[RenderableType]:
+def _draw_joined(reply: JsonResponse, requested: str, other: str) -> list[RenderableType]:
     """Render who joined whom: of two nodes, one that is alone joins the other."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
@@ -348,7 +348,7 @@ def _draw_joined(reply: Reply, requested: str, other: str) -> list[RenderableTyp
 
 def _join_cluster(
     node: Target, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
-) -> Reply:
+) -> JsonResponse:
     """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
@@ -442,7 +442,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
         )
 
 
-def _draw_left(node: Target, state: Reply) -> list[Text]:
+def _draw_left(node: Target, state: JsonResponse) -> list[Text]:
     if state["deleted"]:
         return [Text(printable(describe_leaving(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]

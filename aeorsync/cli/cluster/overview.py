@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from aeorsync.cli.node_call import Reply, send_request
+from aeorsync.cli.node_call import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import count, size, table
 from aeorsync.cli.undo_commands import node_command
@@ -15,7 +15,7 @@ from aeorsync.config.settings import Target
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
-Placed: TypeAlias = dict[int, Reply]
+Placed: TypeAlias = dict[int, JsonResponse]
 """Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
 THIS: Final = "this node"
 COLOURS: Final = {
@@ -43,7 +43,7 @@ _BRIEF_MS: Final = 2_000
 _LONG_MS: Final = 86_400_000
 
 
-def fetch_overview(node: Target) -> Reply:
+def fetch_overview(node: Target) -> JsonResponse:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
     status = send_request(node, "GET", "/sync/status")
     members = send_request(node, "GET", "/sync/members")["items"]
@@ -76,13 +76,13 @@ def fetch_overview(node: Target) -> Reply:
     }
 
 
-def _consistency_levels(status: Reply, policies: list[Reply]) -> list[str]:
+def _consistency_levels(status: JsonResponse, policies: list[JsonResponse]) -> list[str]:
     """Return the consistency levels set by the node and by folder policies."""
     levels = {status.get("consistency"), *(one["consistency"] for one in policies)}
     return sorted(map(str, levels - {None}))
 
 
-def find_folders_without_writers(members: list[Reply], policies: list[Reply]) -> list[Reply]:
+def find_folders_without_writers(members: list[JsonResponse], policies: list[JsonResponse]) -> list[JsonResponse]:
     """Return the folders whose writers were all removed, so no node replicates them."""
     member_ids = {one["node_id"] for one in members if not one["removed_at"]}
     return [
@@ -92,7 +92,7 @@ def find_folders_without_writers(members: list[Reply], policies: list[Reply]) ->
     ]
 
 
-def _placement_by_node(node: Target, placement: Reply) -> Placed:
+def _placement_by_node(node: Target, placement: JsonResponse) -> Placed:
     """Return each node's share of, and pending work for, partially replicated folders."""
     found: Placed = {}
     for rule in placement["items"]:
@@ -107,7 +107,7 @@ def _placement_by_node(node: Target, placement: Reply) -> Placed:
     return found
 
 
-def nodes(status: Reply, members: list[Reply], placement: Placed | None = None) -> list[Reply]:
+def nodes(status: JsonResponse, members: list[JsonResponse], placement: Placed | None = None) -> list[JsonResponse]:
     """Return all nodes: this node first, then its peers, then the other members."""
     connections = {peer["node_id"]: peer for peer in status["peers"]}
     known = {one["node_id"]: one for one in members if not one["removed_at"]}
@@ -119,11 +119,11 @@ def nodes(status: Reply, members: list[Reply], placement: Placed | None = None) 
     found += [_node(one, None) for one in known.values()]
     # An address that never responded is listed, but has no vote.
     found = [one | {"is_member": one["node_id"] in member_ids} for one in found]
-    nothing: Reply = {"keeps": {}, "moves": None, "leaving": None}
+    nothing: JsonResponse = {"keeps": {}, "moves": None, "leaving": None}
     return [one | nothing | (placement or {}).get(one["node_id"], {}) for one in found]
 
 
-def _node(member: Reply, connection: Reply | None, presence: str | None = None) -> Reply:
+def _node(member: JsonResponse, connection: JsonResponse | None, presence: str | None = None) -> JsonResponse:
     """Return the displayed fields of one node."""
     behind = connection and connection.get("behind_since")
     return {
@@ -141,7 +141,7 @@ def _node(member: Reply, connection: Reply | None, presence: str | None = None) 
     }
 
 
-def _presence(member: Reply, connection: Reply | None) -> str:
+def _presence(member: JsonResponse, connection: JsonResponse | None) -> str:
     if connection is None:
         return str(member.get("presence") or "no link")
     if not connection.get("enabled", True):
@@ -151,7 +151,7 @@ def _presence(member: Reply, connection: Reply | None) -> str:
     return reported if reported != "active" and state != "honeymoon" else _STATES.get(state, state)
 
 
-def render_overview(reply: Reply, target: Target | None = None) -> list[RenderableType]:
+def render_overview(reply: JsonResponse, target: Target | None = None) -> list[RenderableType]:
     """Render the overview for 80 columns. Recommended commands address ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
@@ -180,7 +180,7 @@ def render_overview(reply: Reply, target: Target | None = None) -> list[Renderab
     return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
 
 
-def display_name(node: Reply) -> str:
+def display_name(node: JsonResponse) -> str:
     """Return a node's display name: its name, address or id."""
     return str(node["name"] or f"node {node['node_id']}")
 
@@ -192,18 +192,18 @@ def name_cell(name: str) -> Text:
     return cell
 
 
-def lag(node: Reply) -> str:
+def lag(node: JsonResponse) -> str:
     """Format a node's lag behind the queried node. Empty if they are in sync."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
     return "" if late_ms < _BRIEF_MS else format_duration(late_ms // 1000)
 
 
-def role(node: Reply) -> str:
+def role(node: JsonResponse) -> str:
     """Format a node's role restrictions. Empty if it has none."""
     return ", ".join(text for word, text in _ROLES.items() if node[word])
 
 
-def _describe_pending_work(node: Reply) -> Iterator[str]:
+def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
     """Describe a node's pending transfers for partially replicated folders."""
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
@@ -217,7 +217,7 @@ def _describe_pending_work(node: Reply) -> Iterator[str]:
         yield moves["problem"]
 
 
-def describe_leaving(state: Reply) -> str:
+def describe_leaving(state: JsonResponse) -> str:
     """Summarize the progress of a node that is leaving."""
     if state["done"] and state.get("deleted"):
         reason = f" ({state['problem']})" if state["problem"] else ""
@@ -232,7 +232,7 @@ def describe_leaving(state: Reply) -> str:
     return "leaving"
 
 
-def format_stored_share(node: Reply) -> str:
+def format_stored_share(node: JsonResponse) -> str:
     """Format a node's share of partially replicated folders. Empty if it stores everything."""
     shares = [f"{share} % of {_name(folder)}" for folder, share in sorted(node["keeps"].items())]
     more = len(shares) - _MOST_SHARES
@@ -243,7 +243,7 @@ def _name(folder: str) -> str:
     return folder.removesuffix("/**") or "/"
 
 
-def _title(reply: Reply) -> str:
+def _title(reply: JsonResponse) -> str:
     is_in_step = all(node["presence"] in {THIS, "active"} for node in reply["nodes"])
     is_in_step &= not any(
         lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
@@ -257,7 +257,7 @@ def _command(target: Target | None, *arguments: str) -> str:
     return node_command(target, *arguments) if target else shlex.join(("aeorsync", *arguments))
 
 
-def _advice(reply: Reply, target: Target | None) -> Iterator[str]:
+def _advice(reply: JsonResponse, target: Target | None) -> Iterator[str]:
     """Yield a message for each problem that needs attention."""
     if reply.get("shut_out"):
         yield reply["shut_out"]

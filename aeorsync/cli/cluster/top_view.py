@@ -22,7 +22,7 @@ from aeorsync.cli.admin.console import link_to
 from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name_cell, nodes, role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
-from aeorsync.cli.node_call import Reply, error_text
+from aeorsync.cli.node_call import JsonResponse, error_text
 from aeorsync.cli.output.tables import describe_peer_settings
 from aeorsync.cli.output.text import count
 from aeorsync.client import AsyncClient
@@ -55,7 +55,7 @@ _MAX_PATHS: Final = 20
 class Row:
     """A node's table row. ``note`` describes its problem or its current transfer."""
 
-    def __init__(self, node: Reply, link: dict[str, Any] | None) -> None:
+    def __init__(self, node: JsonResponse, link: dict[str, Any] | None) -> None:
         self.node_id: int = node["node_id"]
         self.name = printable(display_name(node))
         self.link = link
@@ -76,7 +76,7 @@ class Row:
         return self.link is not None and not self.link.get("enabled", True)
 
 
-def rows(status: Reply, members: list[Reply]) -> list[Row]:
+def rows(status: JsonResponse, members: list[JsonResponse]) -> list[Row]:
     """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
     return [Row(node, links.get(node["node_id"])) for node in nodes(status, members)]
@@ -398,7 +398,7 @@ class ClusterView(App[None]):
         self._run_in_background(ask_for_confirmation)
 
 
-def _outcome(report: Reply, direction: str, who: str) -> str:
+def _outcome(report: JsonResponse, direction: str, who: str) -> str:
     """Summarize the result of a pull or push."""
     problems: list[dict[str, Any]] = [one for one in report["results"] if not one["ok"]]
     if problems:

@@ -20,7 +20,7 @@ from aeorsync.cli.file_client import (
     run_with_client,
     starts_with_dot,
 )
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
@@ -126,7 +126,7 @@ def invite(
         sys.stdout.flush()  # a foreground node keeps the command running
 
 
-def _create_invitation(target: Target, body: dict[str, Any]) -> Reply:
+def _create_invitation(target: Target, body: dict[str, Any]) -> JsonResponse:
     from aeorsync.cli.node_call import send_request  # noqa: PLC0415
     from aeorsync.remote.invitations import is_too_old  # noqa: PLC0415
 
@@ -281,7 +281,7 @@ def _warn_of_limits(local: Path, stays: "ServiceManager") -> None:
     say_limits(stays)
 
 
-def _show(made: Reply) -> None:
+def _show(made: JsonResponse) -> None:
     until = datetime.fromtimestamp(made["expires_at"] / 1000, UTC).astimezone()
     say(Text.assemble("On the other computer:  ", (printable(made["command"]), "bold")))
     if made["url"].startswith("http:"):
@@ -310,7 +310,7 @@ def _render_qr_code(link: str) -> str:
     return drawn.getvalue().rstrip("\n")
 
 
-def _await_guest(node: Target, made: Reply, *, may_write: bool) -> None:
+def _await_guest(node: Target, made: JsonResponse, *, may_write: bool) -> None:
     """Wait until the code is redeemed, and report who redeemed it."""
     place = f"/invitations/{made['code'].partition('-')[0]}"
 

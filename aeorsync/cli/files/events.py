@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, Reply
+from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, say, say_json
 from aeorsync.cli.path_arguments import resolve_path
@@ -110,7 +110,7 @@ def trigger(
         raise CommandError("--direction: pull or push", Exit.USAGE)
     way: Final = "push" if direction == "push" else "pull"
 
-    async def ask(client: "BaseClient") -> Reply:
+    async def ask(client: "BaseClient") -> JsonResponse:
         return await client.trigger(direction=way, force=force)
 
     report = run_with_client(caller.node, ask)

@@ -16,7 +16,7 @@ from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
-from aeorsync.cli.node_call import CommandError, Reply, show
+from aeorsync.cli.node_call import CommandError, JsonResponse, show
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
@@ -54,7 +54,7 @@ _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in c
 _PAGE: Final = 1000
 _VERSIONS: Final = 200
 _ENTRIES: Final = 20
-_NO_VERSIONS: Final[Reply] = {"history": [], "unavailable": [], "kept": [], "next": None}
+_NO_VERSIONS: Final[JsonResponse] = {"history": [], "unavailable": [], "kept": [], "next": None}
 
 commands = Commands()
 
@@ -117,7 +117,7 @@ def history(
 class _PathHistory(NamedTuple):
     """The version history and timeline of a path."""
 
-    reply: Reply  # of the route for the versions of one path
+    reply: JsonResponse  # of the route for the versions of one path
     timeline: "Timeline | None" = None
     is_deleted: bool = False  # whether it is a deleted directory that no snapshot has
     no_timeline: str = ""  # why a directory has no timeline
@@ -167,11 +167,11 @@ def _show_timeline(
         say(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
-async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) -> Reply:
+async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) -> JsonResponse:
     """Return the history of a path, as many pages of it as it takes."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
-    reply: Reply
+    reply: JsonResponse
     if as_private(client):
         reply = to_json(await client.history(where.path, limit))
         del reply["versions"]
@@ -199,7 +199,7 @@ def _explain_no_versions(where: ServerPath) -> str | None:
     return None
 
 
-def history_lines(reply: Reply, limit: int) -> Iterator[Text]:
+def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
     """Yield lines for each version: what it was, and by which names it can be had."""
     import msgspec  # noqa: PLC0415  # loaded by now
 

@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import CommandError, Reply, send_request, show
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, show
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -170,7 +170,7 @@ def _purge_command(where: ServerPath, path: str, *options: str) -> str:
     return path_command("purge", ServerPath(where.node, TreePath(path), is_folder=False), *options)
 
 
-def _earlier_path_lines(where: ServerPath, reply: Reply, *, old_versions: bool) -> Iterable[Text]:
+def _earlier_path_lines(where: ServerPath, reply: JsonResponse, *, old_versions: bool) -> Iterable[Text]:
     """Yield the commands that remove the versions from before a move."""
     earlier = reply.get("earlier_paths", ())
     if earlier:
@@ -202,7 +202,7 @@ def _was_root(where: ServerPath) -> bool:
     )
 
 
-def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Reply:
+def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> JsonResponse:
     """Return a preview of what a purge would remove."""
     request = {"path": there, "dry_run": True, **_old_versions_field(old_versions=old_versions)}
     try:
@@ -214,7 +214,7 @@ def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Rep
     return {**found, "path": where.path}
 
 
-def start(node: Target, path: str, seen: str | None, *, old_versions: bool = False) -> Reply:
+def start(node: Target, path: str, seen: str | None, *, old_versions: bool = False) -> JsonResponse:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
     return send_request(node, "POST", PURGES, request, deadline_s=_LONG_S)
@@ -231,7 +231,7 @@ async def _delete(client: "BaseClient", path: str) -> None:
         await client.delete(path, recursive=True)
 
 
-def _format_purge_counts(found: Reply, *, old_versions: bool) -> Text:
+def _format_purge_counts(found: JsonResponse, *, old_versions: bool) -> Text:
     """Describe how much a purge removes."""
     files, contents = count(found["files"], "file"), found["contents"]
     what = f"{files} with {count(contents, 'content')}"
@@ -244,7 +244,7 @@ def _format_purge_counts(found: Reply, *, old_versions: bool) -> Text:
     return Text(f"{printable(str(found['path']))}: {what}{also}")
 
 
-def _consequences(where: ServerPath, found: Reply, *, old_versions: bool) -> Iterable[Text]:
+def _consequences(where: ServerPath, found: JsonResponse, *, old_versions: bool) -> Iterable[Text]:
     """Describe what happens to copies outside the nodes."""
     if old_versions:
         if found["snapshots"]:
@@ -258,7 +258,7 @@ def _consequences(where: ServerPath, found: Reply, *, old_versions: bool) -> Ite
     yield Text(_STAYS)
 
 
-def _left_elsewhere(where: ServerPath, found: Reply, *, is_private: bool) -> Iterable[Text]:
+def _left_elsewhere(where: ServerPath, found: JsonResponse, *, is_private: bool) -> Iterable[Text]:
     """Describe what remains on the nodes under other paths."""
     if is_private:
         yield Text(_MOVED)
@@ -282,7 +282,7 @@ def _format_first_names(names: Sequence[str]) -> str:
     return join_printable(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def await_nodes(node: Target, name: str) -> Reply:
+def await_nodes(node: Target, name: str) -> JsonResponse:
     """Wait for the nodes that can be reached, and return how far all are."""
     with console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
@@ -295,16 +295,16 @@ def await_nodes(node: Target, name: str) -> Reply:
     return _fetch_purge_status(node, name)
 
 
-def _fetch_purge_status(node: Target, name: str) -> Reply:
+def _fetch_purge_status(node: Target, name: str) -> JsonResponse:
     return next(one for one in send_request(node, "GET", PURGES)["items"] if one["id"] == name)
 
 
-def _unfinished_nodes(purge: Reply) -> list[Reply]:
+def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:
     """Return the nodes that have more left to do than to collect bytes after a fixed time."""
     return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
 
-def why_pending(one: Reply) -> str:
+def why_pending(one: JsonResponse) -> str:
     """Return why a node has not removed everything yet."""
     name = printable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
@@ -317,7 +317,7 @@ def why_pending(one: Reply) -> str:
     )
 
 
-def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
+def _draw_done(where: ServerPath, reply: JsonResponse, subject: str) -> Iterable[Text]:
     """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
     waiting, conflicts = _format_pending_nodes(reply), reply.get("conflicts", ())
     if not (waiting or conflicts or reply["entries"]):
@@ -342,7 +342,7 @@ def _draw_done(where: ServerPath, reply: Reply, subject: str) -> Iterable[Text]:
         yield Text(f"  {_purge_command(where, where.path)}", "cyan")
 
 
-def _draw_all(reply: Reply) -> Iterable[Text]:
+def _draw_all(reply: JsonResponse) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
     rows = [
@@ -367,7 +367,7 @@ def _draw_all(reply: Reply) -> Iterable[Text]:
     return drawn
 
 
-def _format_pending_nodes(one: Reply) -> list[Text]:
+def _format_pending_nodes(one: JsonResponse) -> list[Text]:
     """Return the lines about the nodes that have not done a purge yet."""
     left = (why_pending(node) for node in one["nodes"] if not node["done"])
     return [line for words in left for line in _wrap_indented(words, "yellow")]

@@ -9,7 +9,7 @@ from rich.console import RenderableType
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import Reply
+from aeorsync.cli.node_call import JsonResponse
 from aeorsync.cli.output.text import aligned_lines, name, size
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -45,7 +45,7 @@ def du(
     """
     where = resolve_path(path, caller)
 
-    async def add_up(client: "BaseClient") -> Reply:
+    async def add_up(client: "BaseClient") -> JsonResponse:
         top = where.path.rstrip("/") + "/"
         sums: dict[str, list[int]] = {}
         # By name, so that it takes no memory for each file.
@@ -64,7 +64,7 @@ def du(
     caller.show(run_on_paths([where], add_up, PrivateCheck.MARKER), _render_size_table)
 
 
-def _render_size_table(reply: Reply) -> list[RenderableType]:
+def _render_size_table(reply: JsonResponse) -> list[RenderableType]:
     total = {**reply, "path": reply["path"].rstrip("/") + "/"}
     rows = (
         (

@@ -16,7 +16,7 @@ from aeorsync.cli.commands import RequestOptions
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
-from aeorsync.cli.node_call import CommandError, Reply, send_request
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.cli.passphrases import ask_passphrase
@@ -67,7 +67,7 @@ def convert_folder(local: Path, where: ServerPath, caller: RequestOptions, *, is
     )
     if recovery is not None:
         show_recovery(root, recovery, state="is being converted to a private folder")
-    purges: list[Reply] = []
+    purges: list[JsonResponse] = []
     with progress_bar(is_quiet=caller.as_json, again="the same command continues") as shown:
 
         async def work(client: BaseClient) -> int:
@@ -124,7 +124,7 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
     return not identity.is_there(record.ledger, local)
 
 
-def _preview(where: ServerPath, path: str) -> Reply | None:
+def _preview(where: ServerPath, path: str) -> JsonResponse | None:
     """Return what a purge of a path would remove; None if nothing is known of it."""
     try:
         return purge.preview(where, path)
@@ -137,7 +137,7 @@ def _preview(where: ServerPath, path: str) -> Reply | None:
     return None
 
 
-def _confirm(local: Path, where: ServerPath, found: Reply | None, *, is_agreed: bool) -> None:
+def _confirm(local: Path, where: ServerPath, found: JsonResponse | None, *, is_agreed: bool) -> None:
     snapshots = len(found["snapshots"]) if found else 0
     also = f", also in {count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
     question = (
@@ -174,7 +174,7 @@ def _switch_local(
         )
 
 
-def _make_purge_callbacks(where: ServerPath, purges: list[Reply]) -> Purge:
+def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purge:
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
@@ -193,7 +193,7 @@ def _make_purge_callbacks(where: ServerPath, purges: list[Reply]) -> Purge:
     return Purge(preview, run)
 
 
-def _remaining_plaintext(where: ServerPath, purges: list[Reply]) -> Iterator[str]:
+def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Iterator[str]:
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
     if purges:
         purge.await_nodes(where.node, str(purges[-1]["id"]))
