@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import typer
 
 from aeorsync.cli.node_call import (
-    DEADLINE_S,
+    REQUEST_TIMEOUT_S,
     JsonOption,
     KeyOption,
     ProfileOption,
@@ -128,7 +128,7 @@ class RequestOptions(ServerOptions):
     as_json: JsonOption = False
 
     def request(
-        self, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
+        self, method: str, path: str, body: object = None, *, deadline_s: float = REQUEST_TIMEOUT_S
     ) -> JsonResponse:
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)

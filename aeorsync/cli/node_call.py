@@ -72,7 +72,7 @@ ProfileOption = Annotated[
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
 
-DEADLINE_S: Final = 30.0
+REQUEST_TIMEOUT_S: Final = 30.0
 _SERVER_SIDE_ERRORS: Final = FailedError | FullError | QuorumError
 """Errors that come from a reachable server."""
 _EXIT_CODES: Final = {
@@ -130,7 +130,7 @@ def error_text(error: AeorError | OSError) -> str:
 
 
 def send_request(
-    node: Target, method: str, path: str, body: object = None, *, deadline_s: float = DEADLINE_S
+    node: Target, method: str, path: str, body: object = None, *, deadline_s: float = REQUEST_TIMEOUT_S
 ) -> JsonResponse:
     """Send one request to a node.
 
