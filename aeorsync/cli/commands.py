@@ -32,7 +32,7 @@ from aeorsync.cli.node_call import (
     JsonResponse,
     UrlOption,
     send_request,
-    show,
+    print_response,
 )
 from aeorsync.cli.output.help_text import Command, Group
 from aeorsync.config import settings
@@ -135,4 +135,4 @@ class RequestOptions(ServerOptions):
 
     def show(self, reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]") -> None:
         """Print a response as text or as JSON."""
-        show(reply, draw, as_json=self.as_json)
+        print_response(reply, draw, as_json=self.as_json)

@@ -1,6 +1,6 @@
 """Sends requests from commands to a running node. See `cli.commands.RequestOptions`.
 
-`send_request` sends one request and converts errors to a message and an exit code. `show` prints
+`send_request` sends one request and converts errors to a message and an exit code. `print_response` prints
 the response, either as JSON or as rendered by ``draw``.
 """
 
@@ -159,7 +159,7 @@ def send_request(
         raise to_command_error(node, error) from error
 
 
-def show(
+def print_response(
     reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]", *, as_json: bool
 ) -> None:
     """Print a response as rendered by ``draw``, or as one line of JSON."""

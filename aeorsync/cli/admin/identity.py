@@ -18,7 +18,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_call import JsonOption, show
+from aeorsync.cli.node_call import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count
 from aeorsync.cli.setting_option import DataFolderOption, option
@@ -247,6 +247,6 @@ def emergency_reset(
         Text(f"  {text}", "bold yellow"),
         Text("Start the node. The other nodes receive the change when they connect."),
     )
-    show({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
+    print_response({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
     if folder.root_key.exists():
         write_once(folder.root_key, f"{text}\n".encode())

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.node_call import show
+from aeorsync.cli.node_call import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cluster.members.join import contents_of_cluster
 from aeorsync.config.settings import Exit, Settings
@@ -50,7 +50,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
         if old == key and (repository is None or is_expected(repository, key)):
             text = f"{location} has the signing key {key.fingerprint} already; nothing was changed"
             result = {"fingerprint": key.fingerprint, "replaced": False}
-            show(result, lambda _: [Text(text)], as_json=as_json)
+            print_response(result, lambda _: [Text(text)], as_json=as_json)
             return
         consequences = (
             "" if is_agreed or repository is None else _describe_consequences(repository, key)
@@ -85,7 +85,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     if root_key is not None:
         result["root_key"] = root_key
         text += f"\nRoot key of {file}, shown only this once. Keep it safe:\n  {root_key}"
-    show(result, lambda _: [Text(text)], as_json=as_json)
+    print_response(result, lambda _: [Text(text)], as_json=as_json)
 
 
 def _present_key(folder: DataFolder, file: Path | None) -> SigningKey | None:

@@ -19,7 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, show
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
@@ -432,7 +432,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     if removes and not state["removed"] and not state["deleted"]:
         send_request(node, "DELETE", f"{MEMBERS}/{node_id}")
         state = send_request(node, "GET", LEAVING)
-    show({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
+    print_response({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:
         raise CommandError(
             "the history is not handed over, so this node was not removed. The other nodes "

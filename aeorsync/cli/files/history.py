@@ -16,7 +16,7 @@ from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
-from aeorsync.cli.node_call import CommandError, JsonResponse, show
+from aeorsync.cli.node_call import CommandError, JsonResponse, print_response
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
@@ -109,7 +109,7 @@ def history(
     if before is not None or all_commands:
         reason = found.no_timeline or f"{where.path} is a file"
         raise CommandError(f"--before and --commands need a timeline: {reason}", Exit.USAGE)
-    show(found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json)
+    print_response(found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json)
     if found.no_timeline:
         say(Text(f"note: {printable(found.no_timeline)}", "yellow"), err=True)
 

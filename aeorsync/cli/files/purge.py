@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, show
+from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -134,7 +134,7 @@ def purge(
     entries = 0 if old_versions or is_root else state["entries"]
     reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
     verb = "are" if old_versions else "is"
-    show(reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json)
+    print_response(reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json)
     if not (caller.as_json or is_root):
         say(Text(_CURRENT_STAYS if old_versions else _SYNCED), err=True)
         if not is_inside:
