@@ -43,7 +43,7 @@ def _has_synced_folders() -> bool:
         return False
 
 
-def say_pending(changed: Sequence[ServerPath]) -> None:
+def warn_if_local_copy_is_stale(changed: Sequence[ServerPath]) -> None:
     """Report when a change on the server will not reach the local paths right away."""
     if local := [one.local for one in changed if one.local is not None]:
         from aeorsync.cli.local_paths import warn_unless_syncing  # noqa: PLC0415  # loaded by now

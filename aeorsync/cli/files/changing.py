@@ -15,7 +15,7 @@ from aeorsync.cli.node_call import CommandError, error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.partial_results import report_progress_on_error
-from aeorsync.cli.path_arguments import resolve_path, resolve_paths, say_pending
+from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.settings import Exit
@@ -84,7 +84,7 @@ def mkdir(paths: PathsArgument, *, caller: RequestOptions) -> None:
     )
     if caller.as_json:
         say_json({"items": made})
-    say_pending(wanted)
+    warn_if_local_copy_is_stale(wanted)
 
 
 @commands.command("mv", epilog=MV_EPILOG)
@@ -125,7 +125,7 @@ def mv(
 
     with report_progress_on_error("moved") as finished:
         run_on_paths(sources, move, PrivateCheck.PARENTS, goal=to)
-    say_pending([to, *sources])
+    warn_if_local_copy_is_stale([to, *sources])
     if caller.as_json:
         say_json({"items": moved})
         return
@@ -191,7 +191,7 @@ def cp(
 
     done = run_on_paths(sources, copy, PrivateCheck.PARENTS, goal=to)
     if done.copied:
-        say_pending([to])
+        warn_if_local_copy_is_stale([to])
     if caller.as_json:
         say_json({"copied": done.copied, "errors": done.errors})
     if done.errors:
@@ -223,7 +223,7 @@ def ln(
     )
     if caller.as_json:
         say_json({"path": made.path, "target": target, "etag": made.etag})
-    say_pending([where])
+    warn_if_local_copy_is_stale([where])
 
 
 @commands.command("rm", epilog=RM_EPILOG)
@@ -254,7 +254,7 @@ def rm(
         )
     if caller.as_json:
         say_json({"deleted": gone, "errors": failed})
-    say_pending([one for one in wanted if fork is None and one.path in gone])
+    warn_if_local_copy_is_stale([one for one in wanted if fork is None and one.path in gone])
     if failed:
         text = f"{count(len(failed), 'path')} not deleted: {join_printable(failed)}"
         raise CommandError(text, is_reported=True)

@@ -20,7 +20,7 @@ from aeorsync.cli.file_client import (
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError
-from aeorsync.cli.path_arguments import resolve_path, resolve_paths, say_pending
+from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.config.settings import Exit
 
 CAT_EPILOG: Final = """\
@@ -192,4 +192,4 @@ def put(
         as_json=caller.as_json,
     )
     if fork is None:
-        say_pending([target])
+        warn_if_local_copy_is_stale([target])
