@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import typer.core
 
-_PLAIN: Final = (str, bool, int, list[str])
+_PLAIN_TYPES: Final = (str, bool, int, list[str])
 
 
 class _PassThroughConverter:
@@ -41,7 +41,7 @@ def install() -> None:
 
     def build(wanted: Any) -> Any:  # noqa: ANN401
         return (
-            _PassThroughConverter(wanted, default_converter) if wanted.annotation in _PLAIN else default_converter(wanted)
+            _PassThroughConverter(wanted, default_converter) if wanted.annotation in _PLAIN_TYPES else default_converter(wanted)
         )
 
     typer.core.build_runtime_param = build  # type: ignore[attr-defined, assignment]
