@@ -133,7 +133,7 @@ class _RootGroup(Group):
         return super().list_commands(ctx)
 
 
-plain_values.install()
+plain_values.install_fast_converter()
 app = typer.Typer(
     name="aeorsync",
     cls=_RootGroup,

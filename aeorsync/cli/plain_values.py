@@ -32,7 +32,7 @@ class _PassThroughConverter:
         return self._default_converter(self._parameter).coerce(value, param=param, ctx=ctx)
 
 
-def install() -> None:
+def install_fast_converter() -> None:
     """Enable the fast conversion for all commands in this process."""
     default_converter: Callable[[Any], Any] | None = getattr(typer.core, "build_runtime_param", None)
     if default_converter is None:
