@@ -14,7 +14,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.redact import redact
 
-_NO_ROOM: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
+_DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
 
 
 def run(words: Sequence[str], name: str | None = None) -> int:
@@ -57,7 +57,7 @@ def _report_error(error: Exception, *, as_json: bool) -> int:
     code = error.exit_code if isinstance(error, StartupError | CommandError) else Exit.FAILED
     if isinstance(error, AeorError):
         message = error.message
-    elif isinstance(error, OSError) and error.errno in _NO_ROOM:
+    elif isinstance(error, OSError) and error.errno in _DISK_FULL_ERRNOS:
         destination = error.filename or "the output"
         message = (
             f"{destination} cannot be written: {error.strerror}. Free some space, then run the "
