@@ -30,9 +30,9 @@ def run(words: Sequence[str], name: str | None = None) -> int:
         try:
             app(args=words, prog_name=name)
         except SystemExit:
-            _flush()
+            _flush_stdout()
             raise
-        _flush()
+        _flush_stdout()
     except SystemExit as end:
         # Typer has printed what is wrong with the arguments, and exits.
         format_message = getattr(end.__context__, "format_message", None)
@@ -44,7 +44,7 @@ def run(words: Sequence[str], name: str | None = None) -> int:
     return Exit.OK
 
 
-def _flush() -> None:
+def _flush_stdout() -> None:
     """Flush standard output while a write error can still be reported."""
     try:
         sys.stdout.flush()
