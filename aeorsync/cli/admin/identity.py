@@ -21,7 +21,7 @@ from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import count
-from aeorsync.cli.setting_option import DataFolderOption, option
+from aeorsync.cli.setting_option import DataFolderOption, setting_option
 from aeorsync.config.settings import Exit, load
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
@@ -117,10 +117,10 @@ def import_key(  # noqa: PLR0913  # one flag per setting
             help="The identity file, if the node stores its keys in one. (AEORSYNC_AUTH)",
         ),
     ] = None,
-    store: Annotated[str | None, option("store")] = None,
-    postgres: Annotated[str | None, option("postgres")] = None,
-    s3: Annotated[str | None, option("s3")] = None,
-    config: Annotated[str | None, option("config")] = None,
+    store: Annotated[str | None, setting_option("store")] = None,
+    postgres: Annotated[str | None, setting_option("postgres")] = None,
+    s3: Annotated[str | None, setting_option("s3")] = None,
+    config: Annotated[str | None, setting_option("config")] = None,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:

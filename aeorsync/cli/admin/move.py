@@ -6,7 +6,7 @@ import typer
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_call import JsonOption
-from aeorsync.cli.setting_option import option
+from aeorsync.cli.setting_option import setting_option
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import StartupError
 
@@ -41,8 +41,8 @@ def move(  # one flag per setting
             help="The data folder. With --to folder, a new folder.",
         ),
     ],
-    postgres: Annotated[str | None, option("postgres")] = None,
-    s3: Annotated[str | None, option("s3")] = None,
+    postgres: Annotated[str | None, setting_option("postgres")] = None,
+    s3: Annotated[str | None, setting_option("s3")] = None,
     auth: Annotated[
         str | None,
         typer.Option(
@@ -51,7 +51,7 @@ def move(  # one flag per setting
             help="The node's identity file, created if missing. (AEORSYNC_AUTH)",
         ),
     ] = None,
-    config: Annotated[str | None, option("config")] = None,
+    config: Annotated[str | None, setting_option("config")] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Move a stopped node's data to PostgreSQL and S3 (shared), or to a folder.
