@@ -30,7 +30,7 @@ aeorsync start -D trial.aeorsync -p 6832 --auth disabled --host 127.0.0.1
 --join uses the root key stored by aeorsync login URL, or AEORSYNC_JOIN_TOKEN.
 """
 
-_AGAIN_S: Final = 5.0
+_RETRY_DELAY_S: Final = 5.0
 """The delay before a service retries a start whose dependencies are not ready."""
 
 commands = Commands()
@@ -135,7 +135,7 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
             if not is_service():
                 raise
             log.get_logger(__name__).warning("retrying", reason=error.message)
-            asyncio.run(asyncio.sleep(_AGAIN_S))
+            asyncio.run(asyncio.sleep(_RETRY_DELAY_S))
         else:
             raise typer.Exit(code)
 
