@@ -15,7 +15,7 @@ from aeorsync.config.settings import Target
 from aeorsync.runtime.redact import printable
 
 commands = Commands()
-_MOST_SHOWN: Final = 10
+_MAX_PATHS_SHOWN: Final = 10
 _TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_versions")
 
 
@@ -68,7 +68,7 @@ def _draw_absence(absence: JsonResponse | None, node: Target) -> list[Renderable
     if absence["files"] is None:
         text = f"{since}: waiting for another node to report deletions"
         return [Text(f"  {text}", "yellow")]
-    shown = absence["examples"][:_MOST_SHOWN]
+    shown = absence["examples"][:_MAX_PATHS_SHOWN]
     left = absence["files"] - len(shown)
     delete, keep = (node_command(node, "peers", "decide", word) for word in ("delete", "keep"))
     return [
