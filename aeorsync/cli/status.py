@@ -16,7 +16,7 @@ from aeorsync.runtime.redact import printable
 
 commands = Commands()
 _MAX_PATHS_SHOWN: Final = 10
-_TROUBLES: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_versions")
+_PROBLEM_FIELDS: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_versions")
 
 
 @commands.command("status")
@@ -45,7 +45,7 @@ def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
         *_draw_absence(reply.get("absence"), node),
         *_draw_search(reply.get("search")),
         *_draw_exposed(reply.get("exposed_keys") or [], node),
-        *(Text(f"  {printable(reply[field])}", "red") for field in _TROUBLES if reply.get(field)),
+        *(Text(f"  {printable(reply[field])}", "red") for field in _PROBLEM_FIELDS if reply.get(field)),
         Text(),
     ]
     if reply["peers"]:
