@@ -42,7 +42,7 @@ def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
             f"  {_format_node_name(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"
         ),
         _draw_conflicts(reply, node),
-        *_draw_absence(reply.get("absence"), node),
+        *_render_long_absence_notice(reply.get("absence"), node),
         *_draw_search(reply.get("search")),
         *_draw_exposed(reply.get("exposed_keys") or [], node),
         *(Text(f"  {printable(reply[field])}", "red") for field in _PROBLEM_FIELDS if reply.get(field)),
@@ -59,7 +59,7 @@ def _format_node_name(reply: JsonResponse) -> str:
     return f"{printable(reply['name'])} ({node})" if reply.get("name") else node
 
 
-def _draw_absence(absence: JsonResponse | None, node: Target) -> list[RenderableType]:
+def _render_long_absence_notice(absence: JsonResponse | None, node: Target) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
         return []
