@@ -43,7 +43,7 @@ def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
         ),
         _draw_conflicts(reply, node),
         *_render_long_absence_notice(reply.get("absence"), node),
-        *_draw_search(reply.get("search")),
+        *_render_search_problem(reply.get("search")),
         *_draw_exposed(reply.get("exposed_keys") or [], node),
         *(Text(f"  {printable(reply[field])}", "red") for field in _PROBLEM_FIELDS if reply.get(field)),
         Text(),
@@ -81,7 +81,7 @@ def _render_long_absence_notice(absence: JsonResponse | None, node: Target) -> l
     ]
 
 
-def _draw_search(search: JsonResponse | None) -> list[RenderableType]:
+def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
     problem = (search or {}).get("problem")
     return [Text(f"  search is unavailable: {printable(problem)}", "yellow")] if problem else []
