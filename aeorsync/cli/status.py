@@ -44,7 +44,7 @@ def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
         _draw_conflicts(reply, node),
         *_render_long_absence_notice(reply.get("absence"), node),
         *_render_search_problem(reply.get("search")),
-        *_draw_exposed(reply.get("exposed_keys") or [], node),
+        *_render_exposed_keys(reply.get("exposed_keys") or [], node),
         *(Text(f"  {printable(reply[field])}", "red") for field in _PROBLEM_FIELDS if reply.get(field)),
         Text(),
     ]
@@ -87,7 +87,7 @@ def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
     return [Text(f"  search is unavailable: {printable(problem)}", "yellow")] if problem else []
 
 
-def _draw_exposed(keys: Sequence[JsonResponse], node: Target) -> list[RenderableType]:
+def _render_exposed_keys(keys: Sequence[JsonResponse], node: Target) -> list[RenderableType]:
     """Render the paths of keys found among the synced files, and the steps to take."""
     if not keys:
         return []
