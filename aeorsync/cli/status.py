@@ -41,7 +41,7 @@ def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
         Text(
             f"  {_format_node_name(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"
         ),
-        _draw_conflicts(reply, node),
+        _render_conflict_count(reply, node),
         *_render_long_absence_notice(reply.get("absence"), node),
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
@@ -113,7 +113,7 @@ def _render_exposed_keys(keys: Sequence[JsonResponse], node: Target) -> list[Ren
     ]
 
 
-def _draw_conflicts(reply: JsonResponse, node: Target) -> Text:
+def _render_conflict_count(reply: JsonResponse, node: Target) -> Text:
     count = reply["conflict_count"]
     if not count:
         return Text("  no conflicts", "green")
