@@ -70,7 +70,7 @@ def _relative(local: Path, folder: Path) -> Path | None:
 
 
 @dataclass(frozen=True, slots=True)
-class LocalPath:
+class ResolvedLocalPath:
     """A path of this machine in a synced folder.
 
     Attributes:
@@ -83,7 +83,7 @@ class LocalPath:
     is_copy: bool
 
 
-def find_local_path(text: str) -> LocalPath | None:
+def find_local_path(text: str) -> ResolvedLocalPath | None:
     """Return the server path of a path of this machine; None if it is in no synced folder.
 
     Raises:
@@ -99,7 +99,7 @@ def find_local_path(text: str) -> LocalPath | None:
         else None
     )
     path = found[0].path if original is None else f"{status.path.rstrip('/')}/{original}"
-    return LocalPath(local, status, path, is_copy=original is not None)
+    return ResolvedLocalPath(local, status, path, is_copy=original is not None)
 
 
 def _conflict_original_path(inside: str, status: StatusRecord) -> str | None:
