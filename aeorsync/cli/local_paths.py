@@ -24,7 +24,7 @@ from aeorsync.cli.commands import ServerOptions, shell_server_options
 from aeorsync.cli.file_client import ServerPath, run_with_client, starts_with_dot
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.cli.synced_paths import SyncedPath, find_synced
+from aeorsync.cli.synced_paths import SyncedPath, find_synced_paths
 from aeorsync.config import target
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core import paths
@@ -46,7 +46,7 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
     is_explicit = starts_with_dot(text)
     if not is_explicit and (server.url is not None or shell_server_options.get(None) is not None):
         return None
-    found = find_synced(text)
+    found = find_synced_paths(text)
     if server.url is not None or server.profile is not None:
         found = [one for one in found if one.note.is_at(server.node.url)]
     if not found:
@@ -139,7 +139,7 @@ async def _exists_or_is_in_trash(client: "BaseClient", path: str) -> bool:
 
 def warn_unless_syncing(local: Path) -> None:
     """Warn that a server change has not reached a local path, unless a client is syncing it."""
-    for synced in find_synced(str(local))[:1]:
+    for synced in find_synced_paths(str(local))[:1]:
         folder = printable(synced.note.local)
         if synced.note.direction == "push":
             pending = f"{folder} is upload-only, so the local files are unchanged."

@@ -30,7 +30,7 @@ class SyncedPath:
         return "/".join((self.note.path.rstrip("/"), *self.relative.parts)) or "/"
 
 
-def find_synced(text: str) -> list[SyncedPath]:
+def find_synced_paths(text: str) -> list[SyncedPath]:
     """Return a local path in each folder that syncs it: innermost first, then by the last pass.
 
     Raises:
@@ -89,7 +89,7 @@ def find_local_path(text: str) -> ResolvedLocalPath | None:
     Raises:
         StartupError: It cannot be a path.
     """
-    found = find_synced(text)
+    found = find_synced_paths(text)
     if not found:
         return None
     local, status = found[0].local, found[0].note

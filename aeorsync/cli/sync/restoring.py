@@ -23,7 +23,7 @@ from aeorsync.cli.output.text import console
 from aeorsync.cli.sync.keeper import prepare_dry_run
 from aeorsync.cli.sync.overlaps import refuse_others, refuse_overlaps
 from aeorsync.cli.sync.status_notes import StatusWriter
-from aeorsync.cli.synced_paths import find_synced
+from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
@@ -102,7 +102,7 @@ def find_folder(where: ServerPath) -> "LocalFolder | None":
     if where.local is None:
         known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
     else:
-        known = [(one.record, one.note) for one in find_synced(str(where.local))]
+        known = [(one.record, one.note) for one in find_synced_paths(str(where.local))]
     for record, note in known:
         is_inside = RemoteScope.of(note.path).relative(where.path.rstrip("/")) is not None
         if is_inside and note.is_at(where.node.url) and record.ledger.exists():
