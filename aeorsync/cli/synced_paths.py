@@ -40,14 +40,14 @@ def find_synced_paths(text: str) -> list[SyncedPath]:
         local = Path(os.path.normpath(parse_path(RawValue(text, "PATH")).absolute()))
     except FileNotFoundError:  # the working directory was deleted
         return []
-    found = _in_folders(local)
+    found = _match_synced_folders(local)
     # A symlink in a synced folder means the link, as it does for ``rm`` and ``mv`` on a disk.
     if not found and os.path.islink(local):  # noqa: PTH114  # does not raise
-        return [one for one in _in_folders(Path(os.path.realpath(local))) if not one.relative.parts]
+        return [one for one in _match_synced_folders(Path(os.path.realpath(local))) if not one.relative.parts]
     return found
 
 
-def _in_folders(local: Path) -> list[SyncedPath]:
+def _match_synced_folders(local: Path) -> list[SyncedPath]:
     # A sync that is not private skips a private folder, and its node must not receive the names.
     is_link = os.path.islink(local)  # noqa: PTH114  # does not raise
     is_private = enclosing_private_folder(local.parent if is_link else local) is not None
