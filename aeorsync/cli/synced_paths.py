@@ -55,12 +55,12 @@ def _match_synced_folders(local: Path) -> list[SyncedPath]:
         SyncedPath(record, status, inside)
         for record, status in FolderRegistry(app_directory("XDG_STATE_HOME")).all()
         if status.is_private or not is_private
-        if (inside := _relative(local, Path(status.local))) is not None
+        if (inside := _relative_to_folder(local, Path(status.local))) is not None
     ]
     return sorted(found, key=lambda one: (len(one.relative.parts), -one.note.last_pass))
 
 
-def _relative(local: Path, folder: Path) -> Path | None:
+def _relative_to_folder(local: Path, folder: Path) -> Path | None:
     """Return a path relative to a folder, also if symlinks lead to them; None if it is outside."""
     if local.is_relative_to(folder):
         return local.relative_to(folder)
