@@ -30,11 +30,11 @@ def undo_resolving_command(node: Target, paths: Iterable[str], version: str | No
 
 def node_command(node: Target, *words: str) -> str:
     """Return a command that goes to this node, also if another one is the default."""
-    where = () if _is_usual(node) else ("--url", node.url)
+    where = () if _is_default_server(node) else ("--url", node.url)
     return printable(shlex.join(("aeorsync", *words, *where)))
 
 
-def _is_usual(node: Target) -> bool:
+def _is_default_server(node: Target) -> bool:
     """Whether a command that names no server goes to this node."""
     try:
         return ServerOptions().node.url == node.url
