@@ -42,7 +42,7 @@ aeorsync keys create upload --rule '/inbox/**=c---l---'
 aeorsync keys revoke guest
 """
 _MIN_ID_PREFIX: Final = 8
-_ROOT: Final = str(UUID(int=0))
+_ROOT_USER_ID: Final = str(UUID(int=0))
 
 KeyArgument = Annotated[str, typer.Argument(metavar="KEY", help="Key id, id prefix or label.")]
 
@@ -185,7 +185,7 @@ def _draw_made(reply: JsonResponse) -> list[RenderableType]:
 
 def _is_root_key(key: JsonResponse) -> bool:
     """Whether a new key belongs to root and has no rules."""
-    return key["user_id"] == _ROOT and not key["rules"]
+    return key["user_id"] == _ROOT_USER_ID and not key["rules"]
 
 
 def _list_all_users_keys(node: Target) -> JsonResponse | None:
@@ -257,7 +257,7 @@ def _format_permissions(key: dict[str, Any]) -> str:
         lines.append("limited by the rules of the key that created it")
     if lines:
         return "\n".join(lines)
-    return "everything" if key["user_id"] == _ROOT else "same as its user"
+    return "everything" if key["user_id"] == _ROOT_USER_ID else "same as its user"
 
 
 def _draw_revoked(reply: JsonResponse) -> list[RenderableType]:
