@@ -116,7 +116,7 @@ def create(
     if user is not None:
         body["user_id"] = user_id(node, user)
     created = caller.request("POST", "/auth/keys", body)
-    caller.show(created, _draw_made)
+    caller.show(created, _render_created_key)
     for text in created.get("warnings", ()):
         say(Text(printable(f"warning: {text}")), err=True)
     warn_of_unmatched_denials(node, api_rules)
@@ -165,7 +165,7 @@ def rename(
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 
-def _draw_made(reply: JsonResponse) -> list[RenderableType]:
+def _render_created_key(reply: JsonResponse) -> list[RenderableType]:
     until = _format_date(reply["expires_at"])
     parts: list[RenderableType] = [
         Text(str(reply["key"]), "bold"),
