@@ -141,7 +141,7 @@ def revoke(
     This node rejects the key immediately, and other nodes do so after they sync. Asks for
     confirmation in a terminal, and always if you revoke the key you are using.
     """
-    found = _find(caller.node, name)
+    found = _find_key(caller.node, name)
     if found["is_current"]:
         confirm("This is the key you are using. Revoke it?", is_agreed=yes)
     else:
@@ -160,7 +160,7 @@ def rename(
     caller: RequestOptions,
 ) -> None:
     """Change the label of a key."""
-    found = _find(caller.node, name)
+    found = _find_key(caller.node, name)
     reply = caller.request("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
@@ -203,7 +203,7 @@ def list_visible_keys(node: Target) -> JsonResponse:
     return _list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
 
 
-def _find(node: Target, name: str) -> dict[str, Any]:
+def _find_key(node: Target, name: str) -> dict[str, Any]:
     """Return the key that the user named, which may be revoked or expired."""
     keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
