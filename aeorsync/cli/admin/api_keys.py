@@ -66,7 +66,7 @@ def list_keys(
     reply = list_visible_keys(caller.node)
     now = SystemClock().now_ms()
     if not revoked:
-        reply["items"] = [one for one in reply["items"] if _state(one, now) == "works"]
+        reply["items"] = [one for one in reply["items"] if _key_state(one, now) == "works"]
     none = Text("no keys", "dim")
     caller.show(reply, lambda it: [_table(it["items"], now) if it["items"] else none])
 
@@ -214,7 +214,7 @@ def _find_key(node: Target, name: str) -> dict[str, Any]:
     ]
     by_label = [one for one in keys if one["label"] == name]
     # A new key often gets the label of a revoked one.
-    working = [one for one in by_label if _state(one, SystemClock().now_ms()) == "works"]
+    working = [one for one in by_label if _key_state(one, SystemClock().now_ms()) == "works"]
     found = by_id or [*by_start, *(one for one in working or by_label if one not in by_start)]
     if len(found) == 1:
         return found[0]
@@ -227,7 +227,7 @@ def _find_key(node: Target, name: str) -> dict[str, Any]:
     raise CommandError(text, Exit.NOT_FOUND)
 
 
-def _state(key: dict[str, Any], now: int) -> str:
+def _key_state(key: dict[str, Any], now: int) -> str:
     if key["is_revoked"]:
         return "revoked"
     return "works" if now < key["expires_at"] else "expired"
@@ -239,7 +239,7 @@ def _table(keys: list[dict[str, Any]], now: int) -> Table:
         name = Text(str(one["label"] or "-"), "bold")
         if one["is_current"]:
             name.append(" (this one)", "green")
-        state = _state(one, now)
+        state = _key_state(one, now)
         until = _format_date(one["expires_at"]) if state == "works" else state
         rows.add_row(
             name.append(f"\n{one['key_id']}", "not bold"),
