@@ -68,7 +68,7 @@ def list_keys(
     if not revoked:
         reply["items"] = [one for one in reply["items"] if _key_state(one, now) == "works"]
     none = Text("no keys", "dim")
-    caller.show(reply, lambda it: [_table(it["items"], now) if it["items"] else none])
+    caller.show(reply, lambda it: [_keys_table(it["items"], now) if it["items"] else none])
 
 
 @keys.command("create", epilog=EPILOG)
@@ -233,7 +233,7 @@ def _key_state(key: dict[str, Any], now: int) -> str:
     return "works" if now < key["expires_at"] else "expired"
 
 
-def _table(keys: list[dict[str, Any]], now: int) -> Table:
+def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
     rows = table("KEY", "USER", "UNTIL", "MAY", whole={"KEY", "UNTIL"})
     for one in keys:
         name = Text(str(one["label"] or "-"), "bold")
