@@ -148,7 +148,7 @@ def revoke(
         confirm_at_terminal(f"Revoke the key {printable(name)} permanently?", is_agreed=yes)
     query = urlencode({"with_made": str(with_made).lower()})
     reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
-    caller.show(reply, _draw_revoked)
+    caller.show(reply, _render_revoked_key)
     warn_of_disconnected_peers(caller.node)
 
 
@@ -260,7 +260,7 @@ def _format_permissions(key: dict[str, Any]) -> str:
     return "everything" if key["user_id"] == _ROOT_USER_ID else "same as its user"
 
 
-def _draw_revoked(reply: JsonResponse) -> list[RenderableType]:
+def _render_revoked_key(reply: JsonResponse) -> list[RenderableType]:
     others = reply["others"]
     more = f", along with {others} created with it" if others else ""
     return [Text(f"key {reply['key_id']} is revoked{more}")]
