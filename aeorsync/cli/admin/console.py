@@ -51,7 +51,7 @@ def console(
             raise
         text = f"{node.url} has no web console: the console is disabled, or the node is too old"
         raise CommandError(text, Exit.NOT_FOUND) from error
-    link = link_to(node.url, created["url"])
+    link = console_link_at(node.url, created["url"])
     if as_json:
         say_json({**created, "url": link})
         return
@@ -62,7 +62,7 @@ def console(
         typer.launch(link)
 
 
-def link_to(url: str, link: str) -> str:
+def console_link_at(url: str, link: str) -> str:
     """Return a console link that a node created, using the address that reaches the node."""
     # The node may not know that address.
     return f"{url}/console/{''.join(printable(link).partition('#')[1:])}"

@@ -18,7 +18,7 @@ from textual.containers import Vertical
 from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
-from aeorsync.cli.admin.console import link_to
+from aeorsync.cli.admin.console import console_link_at
 from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name_cell, nodes, role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
@@ -351,7 +351,7 @@ class ClusterView(App[None]):
 
         async def open_console() -> str:
             created = await self._client.call("POST", "/console/links")
-            link = link_to(self._node.url, created["url"])
+            link = console_link_at(self._node.url, created["url"])
             if has_display():
                 typer.launch(link)
                 return "The console is in your browser."
