@@ -46,7 +46,7 @@ def fork() -> None:
 def list_forks(*, caller: RequestOptions) -> None:
     """List the forks, oldest first."""
     forks = run_with_client(caller.node, lambda client: client.forks())
-    caller.show({"items": _plain(forks)}, _draw_list)
+    caller.show({"items": _plain(forks)}, _render_fork_list)
 
 
 @fork.command("create", epilog=EPILOG)
@@ -102,7 +102,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
 
 
-def _draw_list(reply: JsonResponse) -> list[RenderableType]:
+def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
     if not reply["items"]:
         return [Text("no forks", "dim")]
     rows = table("NAME", "MADE", "FROM", "ID")
