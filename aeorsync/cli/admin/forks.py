@@ -74,7 +74,7 @@ def create(
 def changes(fork: ForkArgument, *, caller: RequestOptions) -> None:
     """Show what was changed in a fork."""
     found = run_with_client(caller.node, lambda client: client.changes(fork=fork))
-    caller.show({"items": _plain(found)}, _draw_changes)
+    caller.show({"items": _plain(found)}, _render_fork_changes)
 
 
 @fork.command("promote")
@@ -116,7 +116,7 @@ def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
     return [rows]
 
 
-def _draw_changes(reply: JsonResponse) -> list[RenderableType]:
+def _render_fork_changes(reply: JsonResponse) -> list[RenderableType]:
     signs = {"added": "+", "deleted": "-"}
     lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in reply["items"]]
     return [Text(printable(line)) for line in lines] or [Text("nothing was changed", "dim")]
