@@ -46,7 +46,7 @@ def fork() -> None:
 def list_forks(*, caller: RequestOptions) -> None:
     """List the forks, oldest first."""
     forks = run_with_client(caller.node, lambda client: client.forks())
-    caller.show({"items": _plain(forks)}, _render_fork_list)
+    caller.show({"items": _to_json(forks)}, _render_fork_list)
 
 
 @fork.command("create", epilog=EPILOG)
@@ -67,14 +67,14 @@ def create(
     created = run_with_client(caller.node, lambda client: client.fork(name, base))
     called = printable(created.name)
     text = f"created fork {called}; try changes in it with --fork {called}"
-    caller.show(_plain(created), lambda _: [Text(text)])
+    caller.show(_to_json(created), lambda _: [Text(text)])
 
 
 @fork.command("changes")
 def changes(fork: ForkArgument, *, caller: RequestOptions) -> None:
     """Show what was changed in a fork."""
     found = run_with_client(caller.node, lambda client: client.changes(fork=fork))
-    caller.show({"items": _plain(found)}, _render_fork_changes)
+    caller.show({"items": _to_json(found)}, _render_fork_changes)
 
 
 @fork.command("promote")
@@ -87,7 +87,7 @@ def promote(fork: ForkArgument, *, caller: RequestOptions) -> None:
         text += f", {count(done.conflicts, 'conflict')}: {command}"
     if done.private:
         text += "; the fork is kept because it has changes in private folders"
-    caller.show(_plain(done), lambda _: [Text(text), *skipped_private_lines(done.private)])
+    caller.show(_to_json(done), lambda _: [Text(text), *skipped_private_lines(done.private)])
     if done.private:
         raise CommandError(f"changes not applied: {join_printable(done.private)}", is_reported=True)
 
@@ -122,7 +122,7 @@ def _render_fork_changes(reply: JsonResponse) -> list[RenderableType]:
     return [Text(printable(line)) for line in lines] or [Text("nothing was changed", "dim")]
 
 
-def _plain(found: object) -> Any:  # noqa: ANN401  # any JSON
+def _to_json(found: object) -> Any:  # noqa: ANN401  # any JSON
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
     return to_json(found)
