@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from aeorsync.core.auth.tokens import SigningKey
 
 commands = Commands()
-_MAX_KEY: Final = 1024
+_MAX_KEY_BYTES: Final = 1024
 
 _LEFT: Final = """\
 {data} has left cluster {old}.
@@ -144,10 +144,10 @@ def _read_key(source: str) -> "SigningKey":
 
     try:
         if source == "-":
-            data = sys.stdin.buffer.read(_MAX_KEY)
+            data = sys.stdin.buffer.read(_MAX_KEY_BYTES)
         else:
             with Path(source).open("rb") as file:
-                data = file.read(_MAX_KEY)
+                data = file.read(_MAX_KEY_BYTES)
         return SigningKey.from_file(decode_text(data))
     except OSError as error:
         raise StartupError(f"{source} cannot be read: {error.strerror}", Exit.USAGE) from error
