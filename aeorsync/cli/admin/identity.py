@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 commands = Commands()
 _MAX_KEY_BYTES: Final = 1024
 
-_LEFT: Final = """\
+_LEFT_CLUSTER_MESSAGE: Final = """\
 {data} has left cluster {old}.
 It is now the only node of cluster {new}, with {has}.
 Start it without --join. To join a cluster as a new node and keep its files,
@@ -201,7 +201,7 @@ def leave(
         has, now = contents_of_cluster(repository), repository.head.node
     result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
     quoted = shlex.quote(str(data))
-    text = _LEFT.format(
+    text = _LEFT_CLUSTER_MESSAGE.format(
         data=data, quoted=quoted, old=old, new=new, has=str(has) or "no files", node=node
     )
     if not had_key:
