@@ -46,7 +46,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     folder, file = DataFolder(settings.data), settings.identity_file
     location = folder.path if file is None else file
     with _lock_stopped_node(settings, folder) as repository:
-        old = _present_key(folder, file)
+        old = _current_signing_key(folder, file)
         if old == key and (repository is None or is_expected(repository, key)):
             text = f"{location} has the signing key {key.fingerprint} already; nothing was changed"
             result = {"fingerprint": key.fingerprint, "replaced": False}
@@ -88,7 +88,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
     print_response(result, lambda _: [Text(text)], as_json=as_json)
 
 
-def _present_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
+def _current_signing_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
     """Return the node's current signing key, or None if it is missing or damaged."""
     if file is not None:
         identity = read_identity(file)
