@@ -70,7 +70,7 @@ def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json
             folder.forget_grant()
             folder.save_signing_key(key)
         else:
-            root_key = _into_identity(file, key)
+            root_key = _save_key_in_identity_file(file, key)
         if repository is not None:
             bind_key(repository, key, location)
             stay_joined(repository, key)
@@ -99,7 +99,7 @@ def _current_signing_key(folder: DataFolder, file: Path | None) -> SigningKey | 
         return None
 
 
-def _into_identity(file: Path, key: SigningKey) -> str | None:
+def _save_key_in_identity_file(file: Path, key: SigningKey) -> str | None:
     """Save a signing key in an identity file. Return the root key if the file is new."""
     identity = read_identity(file)
     if identity is not None:
