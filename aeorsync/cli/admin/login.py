@@ -50,7 +50,7 @@ aeorsync logout
 
 aeorsync logout --profile work
 """
-_MAX_KEY: Final = 4096
+_MAX_KEY_BYTES: Final = 4096
 
 commands = Commands()
 
@@ -215,7 +215,7 @@ def _read_secret() -> str:
             prompt, hide_input=True, default="", show_default=False, err=True
         )
         return typed
-    return decode_text(sys.stdin.buffer.read(_MAX_KEY))
+    return decode_text(sys.stdin.buffer.read(_MAX_KEY_BYTES))
 
 
 async def _check(client: "BaseClient") -> str:
