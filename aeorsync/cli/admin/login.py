@@ -115,7 +115,7 @@ def login(
 
         node = redeem(given.text, parse_code(secret)).node
     else:
-        node = _with_key(values.parse_url(given), secret, cluster_ca, fingerprint)
+        node = _target_from_api_key(values.parse_url(given), secret, cluster_ca, fingerprint)
     version = _version_of(node)
     if profile is None:
         _set_aside(name, node)
@@ -127,7 +127,7 @@ def login(
     say(Text(f"the key is stored as profile {name} in {file}", "dim"))
 
 
-def _with_key(
+def _target_from_api_key(
     address: str, secret: str, cluster_ca: Path | None, fingerprint: str | None
 ) -> Target:
     """Return a server with its key and its trusted certificate authorities."""
