@@ -116,7 +116,7 @@ def login(
         node = redeem(given.text, parse_code(secret)).node
     else:
         node = _target_from_api_key(values.parse_url(given), secret, cluster_ca, fingerprint)
-    version = _version_of(node)
+    version = _verify_login(node)
     if profile is None:
         _set_aside(name, node)
     file = Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
@@ -148,7 +148,7 @@ def _profile_name(flag: str | None) -> str:
     return DEFAULT_PROFILE if name is None else check_name(name)
 
 
-def _version_of(node: Target) -> str:
+def _verify_login(node: Target) -> str:
     """Check that a server accepts the key, and return the server's version."""
     try:
         return run_with_client(node, _check)
