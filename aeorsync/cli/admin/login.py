@@ -118,7 +118,7 @@ def login(
         node = _target_from_api_key(values.parse_url(given), secret, cluster_ca, fingerprint)
     version = _verify_login(node)
     if profile is None:
-        _set_aside(name, node)
+        _preserve_replaced_profile(name, node)
     file = Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
     if as_json:
         say_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
@@ -165,7 +165,7 @@ def _verify_login(node: Target) -> str:
         raise CommandError(text, error.exit_code) from error
 
 
-def _set_aside(replaced_name: str, new: Target) -> None:
+def _preserve_replaced_profile(replaced_name: str, new: Target) -> None:
     """Keep a login under another name if it is for another server.
 
     Its key may be stored nowhere else, and folders may be synced with it.
