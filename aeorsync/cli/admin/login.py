@@ -151,7 +151,7 @@ def _profile_name(flag: str | None) -> str:
 def _verify_login(node: Target) -> str:
     """Check that a server accepts the key, and return the server's version."""
     try:
-        return run_with_client(node, _check)
+        return run_with_client(node, _check_key_and_get_version)
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise
@@ -218,7 +218,7 @@ def _read_secret() -> str:
     return decode_text(sys.stdin.buffer.read(_MAX_KEY_BYTES))
 
 
-async def _check(client: "BaseClient") -> str:
+async def _check_key_and_get_version(client: "BaseClient") -> str:
     """Check that the server accepts the key; returns the server's version."""
     version = str((await client.health()).get("version", "?"))
     # Every valid key may make this call; whether it may see anything does not matter here.
