@@ -96,7 +96,7 @@ def login(
         others = {"URL": url, "--key": key, "--profile": profile, "--cluster-ca": cluster_ca}
         others["--fingerprint"] = fingerprint
         reject_incompatible_flags("aeorsync login --list", others)
-        _list(as_json=as_json)
+        _list_logins(as_json=as_json)
         return
     name = _profile_name(profile)
     if cluster_ca is not None and fingerprint is not None:
@@ -227,7 +227,7 @@ async def _check_key_and_get_version(client: "BaseClient") -> str:
     return version
 
 
-def _list(*, as_json: bool) -> None:
+def _list_logins(*, as_json: bool) -> None:
     profiles = Profiles.find().all()
     if as_json:
         say_json({"items": [{"profile": one.name, "url": one.url} for one in profiles]})
