@@ -46,13 +46,13 @@ Examples:
 aeorsync import -D nodeB.aeorsync all.aeorsync-export
 """
 
-_DATA: Final = next(setting for setting in SETTINGS if setting.name == "data")
+_DATA_SETTING: Final = next(setting for setting in SETTINGS if setting.name == "data")
 DataOption = Annotated[
     str | None,
     typer.Option(
-        *_DATA.flags,
-        metavar=_DATA.metavar,
-        help=f"The data folder. ({_DATA.env}, default {_DATA.default})",
+        *_DATA_SETTING.flags,
+        metavar=_DATA_SETTING.metavar,
+        help=f"The data folder. ({_DATA_SETTING.env}, default {_DATA_SETTING.default})",
         show_default=False,
     ),
 ]
