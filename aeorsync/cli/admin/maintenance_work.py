@@ -35,7 +35,7 @@ from aeorsync.storage.transfer.exporting import export as export_tree
 from aeorsync.storage.transfer.importing import import_archive
 
 _MAX_SHOWN: Final = 100
-_ID: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
+_HASH_PATTERN: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 """Matches a hash, which is abbreviated in text output."""
 
 
@@ -203,7 +203,7 @@ def _print_verify_result(found: VerificationResult, *, repair: bool) -> None:
     rows = [
         (
             one.kind,
-            _ID.sub(r"\1…", redact(one.text)),
+            _HASH_PATTERN.sub(r"\1…", redact(one.text)),
             Text(printable(one.path or "-")) + _tree_label(one),
         )
         for one in found.findings[:_MAX_SHOWN]
