@@ -126,7 +126,7 @@ def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[R
     was_there = folder.path.exists()
     folder.make()
     try:
-        with closing(_open(folder)) as repository:
+        with closing(_open_unlocked_repository(folder)) as repository:
             yield repository
     except NotFoundError as error:
         raise StartupError(error.message, Exit.NOT_FOUND) from error
@@ -139,7 +139,7 @@ def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[R
         raise StartupError(error.message, Exit.BAD_ARCHIVE if importing else code) from error
 
 
-def _open(folder: DataFolder) -> Repository:
+def _open_unlocked_repository(folder: DataFolder) -> Repository:
     try:
         return open_repository(folder, new_node_id())
     except StartupError as error:
