@@ -41,7 +41,7 @@ _HASH_PATTERN: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
     """Remove unreferenced chunks and tree nodes to free disk space."""
-    with _open_repository(data) as repository, shown_progress(as_json=as_json) as report_progress:
+    with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
         collector = Collector(repository, SystemClock())
         found = collector.run(dry_run=dry_run, deleted=deleted, progress=report_progress)
     if as_json:
@@ -52,7 +52,7 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
 
 def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     """Check every chunk, every tree node and every file; list damage path by path."""
-    with _open_repository(data) as repository, shown_progress(as_json=as_json) as report_progress:
+    with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
         found = verify_store(repository, report_progress, repair=repair)
     if as_json:
         say_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
@@ -66,7 +66,7 @@ def export(
     file: Path, data: str | None, *, snapshot: str | None, base: str | None, as_json: bool
 ) -> None:
     """Write everything, or a snapshot, with the history of conflicts into one new file."""
-    with _open_repository(data) as repository, shown_progress(as_json=as_json) as report_progress:
+    with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
         done = export_tree(
             repository,
             file,
@@ -95,7 +95,7 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         raise StartupError(f"{file} cannot be read: {error.strerror}", Exit.USAGE) from error
     with (
         _open_repository(data, importing=True) as repository,
-        shown_progress(as_json=as_json) as report_progress,
+        show_progress(as_json=as_json) as report_progress,
     ):
         done = import_archive(repository, file, system=system, progress=report_progress)
     if as_json:
@@ -153,7 +153,7 @@ def _open_unlocked_repository(folder: DataFolder) -> Repository:
 
 
 @contextmanager
-def shown_progress(*, as_json: bool) -> Iterator[Tell]:
+def show_progress(*, as_json: bool) -> Iterator[Tell]:
     """Show the progress at a terminal."""
     terminal = Console(stderr=True)
     columns = (

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from rich.text import Text
 
-from aeorsync.cli.admin.maintenance_work import shown_progress
+from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.auth.tokens import SigningKey
@@ -44,7 +44,7 @@ def to_shared(settings: Settings, *, as_json: bool) -> None:
                 work = Move(source, target)
                 root_key = _make_identity(file, key)
                 with _show_root_key_once(file, root_key, as_json=as_json):
-                    with shown_progress(as_json=as_json) as report_progress:
+                    with show_progress(as_json=as_json) as report_progress:
                         work.copy(_describe_folder(folder), report_progress)
                     work.finish()
         lock = FolderLock(folder.path)
@@ -79,7 +79,7 @@ def to_folder(settings: Settings, *, as_json: bool) -> None:
         with closing(_open(folder)) as target:
             work = Move(source, target)
             folder.save_signing_key(key)
-            with shown_progress(as_json=as_json) as report_progress:
+            with show_progress(as_json=as_json) as report_progress:
                 work.copy(_name(storage), report_progress)
             work.finish(lambda: GONE.write(source, _describe_folder(folder)))
     if as_json:
