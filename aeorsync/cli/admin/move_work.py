@@ -27,7 +27,7 @@ from aeorsync.storage.store.movable import GONE, Movable
 from aeorsync.storage.transfer.moving import Move, require_source
 
 
-def to_shared(settings: Settings, *, as_json: bool) -> None:
+def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
     """Move the data of a node from its folder into the database and the bucket."""
     log.set_up("pretty")  # else warnings of the stores would go to standard output
     storage, file = _require_shared_storage(settings)
