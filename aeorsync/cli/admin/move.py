@@ -66,5 +66,5 @@ def move(  # one flag per setting
     # Imported here: help and refusals need not wait for the stores.
     from aeorsync.cli.admin import move_work  # noqa: PLC0415
 
-    work = move_work.move_to_shared_storage if to == _SHARED else move_work.to_folder
+    work = move_work.move_to_shared_storage if to == _SHARED else move_work.move_to_data_folder
     work(settings, as_json=as_json)

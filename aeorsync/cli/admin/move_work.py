@@ -62,7 +62,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
     say(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
 
 
-def to_folder(settings: Settings, *, as_json: bool) -> None:
+def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     """Move the data of a node from the database and the bucket into a new folder."""
     log.set_up("pretty")
     storage, file = _require_shared_storage(settings)
