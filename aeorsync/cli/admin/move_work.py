@@ -37,7 +37,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
         text = f"{folder.path} has an unfinished cluster join; start the node once, then stop it"
         raise StartupError(text, Exit.DATA_UNUSABLE)
     with _map_exit_codes():
-        with closing(_open(folder)) as source:
+        with closing(_open_embedded_store(folder)) as source:
             require_source(source)
             key = _signing_key(folder, file, source)
             with closing(open_shared_store(storage)) as target:
@@ -76,7 +76,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
         require_source(source)
         _check_key(source, key, file)
         folder.make()
-        with closing(_open(folder)) as target:
+        with closing(_open_embedded_store(folder)) as target:
             work = Move(source, target)
             folder.save_signing_key(key)
             with show_progress(as_json=as_json) as report_progress:
@@ -115,7 +115,7 @@ def _map_exit_codes() -> Iterator[None]:
         raise StartupError(error.message, Exit.DATA_UNUSABLE) from error
 
 
-def _open(folder: DataFolder) -> EmbeddedStore:
+def _open_embedded_store(folder: DataFolder) -> EmbeddedStore:
     return EmbeddedStore(folder.path, first_head(new_node_id()))
 
 
