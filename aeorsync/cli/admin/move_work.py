@@ -49,13 +49,13 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
                     work.finish()
         lock = FolderLock(folder.path)
         try:
-            folder.give_up(_name(storage))
+            folder.give_up(_describe_shared_storage(storage))
         finally:
             lock.release()
     if as_json:
-        say_json({"from": _describe_folder(folder), "to": _name(storage), "root_key": root_key})
+        say_json({"from": _describe_folder(folder), "to": _describe_shared_storage(storage), "root_key": root_key})
         return
-    say(Text(f"The data of {folder.path} is in {_name(storage)} now."))
+    say(Text(f"The data of {folder.path} is in {_describe_shared_storage(storage)} now."))
     say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
     words = ("--postgres", storage.postgres, "--s3", _url(storage), "--auth", f"file://{file}")
     say(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
@@ -80,10 +80,10 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
             work = Move(source, target)
             folder.save_signing_key(key)
             with show_progress(as_json=as_json) as report_progress:
-                work.copy(_name(storage), report_progress)
+                work.copy(_describe_shared_storage(storage), report_progress)
             work.finish(lambda: GONE.write(source, _describe_folder(folder)))
     if as_json:
-        say_json({"from": _name(storage), "to": _describe_folder(folder)})
+        say_json({"from": _describe_shared_storage(storage), "to": _describe_folder(folder)})
         return
     say(Text(f"The data is in {folder.path} now. Start the node:"))
     say(Text(f"  aeorsync start -D {shlex.quote(str(folder.path))}"))
@@ -169,7 +169,7 @@ def _describe_folder(folder: DataFolder) -> str:
     return f"{folder.path.absolute()} on {socket.gethostname()}"
 
 
-def _name(storage: SharedPlace) -> str:
+def _describe_shared_storage(storage: SharedPlace) -> str:
     return f"PostgreSQL ({storage.postgres}) and {_url(storage)}"
 
 
