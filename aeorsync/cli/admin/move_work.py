@@ -57,7 +57,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
         return
     say(Text(f"The data of {folder.path} is in {_describe_shared_storage(storage)} now."))
     say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
-    words = ("--postgres", storage.postgres, "--s3", _url(storage), "--auth", f"file://{file}")
+    words = ("--postgres", storage.postgres, "--s3", _bucket_url(storage), "--auth", f"file://{file}")
     say(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
     say(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
 
@@ -170,8 +170,8 @@ def _describe_folder(folder: DataFolder) -> str:
 
 
 def _describe_shared_storage(storage: SharedPlace) -> str:
-    return f"PostgreSQL ({storage.postgres}) and {_url(storage)}"
+    return f"PostgreSQL ({storage.postgres}) and {_bucket_url(storage)}"
 
 
-def _url(storage: SharedPlace) -> str:
+def _bucket_url(storage: SharedPlace) -> str:
     return "/".join(filter(None, (storage.endpoint, storage.bucket, storage.prefix)))
