@@ -42,7 +42,7 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
             key = _signing_key(folder, file, source)
             with closing(open_shared_store(storage)) as target:
                 work = Move(source, target)
-                root_key = _make_identity(file, key)
+                root_key = _create_identity_file(file, key)
                 with _show_root_key_once(file, root_key, as_json=as_json):
                     with show_progress(as_json=as_json) as report_progress:
                         work.copy(_describe_folder(folder), report_progress)
@@ -137,7 +137,7 @@ def _check_key(source: Movable, key: SigningKey, file: Path) -> None:
         raise StartupError(text, Exit.CONFIG)
 
 
-def _make_identity(file: Path, key: SigningKey) -> str | None:
+def _create_identity_file(file: Path, key: SigningKey) -> str | None:
     """Write the identity file if there is none; return the root key that was made for it."""
     if file.exists():
         return None
