@@ -9,19 +9,19 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.config.settings import Exit, Target
 from aeorsync.errors import AeorError
 
-PEERS: Final = "/sync/peers"
+PEERS_ROUTE: Final = "/sync/peers"
 """The route that lists a node's peer connections."""
 MEMBERS: Final = "/sync/members"
 """The route that lists all cluster members, including this node and unconnected ones."""
 _FIELDS: Final = ("node_id", "label", "name", "address")
 _LIST_OF: Final = {
-    PEERS: ("peer", "aeorsync peers list"),
+    PEERS_ROUTE: ("peer", "aeorsync peers list"),
     MEMBERS: ("node", "aeorsync cluster status"),
 }
 _DEADLINE_S: Final = 3.0
 
 
-def find_node(node: Target, name: str, route: str = PEERS) -> JsonResponse:
+def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse:
     """Return the peer or member that the user named."""
     nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
@@ -44,7 +44,7 @@ def _spellings(node: JsonResponse, field: str) -> tuple[str, ...]:
 
 def complete_peer(context: typer.Context, incomplete: str) -> list[str]:
     """Return the names of peers that begin with the typed text; none if the node is slow."""
-    return _complete_node_names(context, incomplete, PEERS)
+    return _complete_node_names(context, incomplete, PEERS_ROUTE)
 
 
 def complete_member(context: typer.Context, incomplete: str) -> list[str]:
