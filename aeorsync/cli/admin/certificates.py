@@ -8,7 +8,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
+from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
 from aeorsync.cli.node_call import JsonOption, JsonResponse, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -67,7 +67,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
 
     The node is excluded from the cluster until it is given a new key.
     """
-    node_id = find_node(caller.node, node, MEMBERS)["node_id"]
+    node_id = find_node(caller.node, node, MEMBERS_ROUTE)["node_id"]
     confirm_at_terminal(f"Exclude node {node_id} from the cluster?", is_agreed=yes)
     reply = caller.request("DELETE", f"/sync/certificates/{node_id}")
     caller.show(reply, lambda _: [Text(f"{node} is excluded from the cluster")])

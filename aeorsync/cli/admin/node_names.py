@@ -11,12 +11,12 @@ from aeorsync.errors import AeorError
 
 PEERS_ROUTE: Final = "/sync/peers"
 """The route that lists a node's peer connections."""
-MEMBERS: Final = "/sync/members"
+MEMBERS_ROUTE: Final = "/sync/members"
 """The route that lists all cluster members, including this node and unconnected ones."""
 _FIELDS: Final = ("node_id", "label", "name", "address")
 _LIST_OF: Final = {
     PEERS_ROUTE: ("peer", "aeorsync peers list"),
-    MEMBERS: ("node", "aeorsync cluster status"),
+    MEMBERS_ROUTE: ("node", "aeorsync cluster status"),
 }
 _DEADLINE_S: Final = 3.0
 
@@ -49,7 +49,7 @@ def complete_peer(context: typer.Context, incomplete: str) -> list[str]:
 
 def complete_member(context: typer.Context, incomplete: str) -> list[str]:
     """Return the names of members that begin with the typed text; none if the node is slow."""
-    return _complete_node_names(context, incomplete, MEMBERS)
+    return _complete_node_names(context, incomplete, MEMBERS_ROUTE)
 
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:

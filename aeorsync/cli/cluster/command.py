@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin import peers
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.node_names import MEMBERS, MemberArgument, find_node
+from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import RequestOptions, Commands
@@ -161,7 +161,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     To only stop syncing between two nodes, use aeorsync peers remove.
     """
     node = caller.node
-    member = find_node(node, name, MEMBERS)
+    member = find_node(node, name, MEMBERS_ROUTE)
     called = printable(name)
     orphans = _orphans_of(node, member["node_id"])
     text = (
@@ -170,7 +170,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
     _confirm_orphans(orphans, text, is_agreed=yes)
-    reply = caller.request("DELETE", f"{MEMBERS}/{member['node_id']}")
+    reply = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
     caller.show(reply, lambda _: [Text(f"{called} is removed from the cluster")])
     warn_of_disconnected_peers(node, besides=member["node_id"])
 
@@ -236,7 +236,7 @@ def add(
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     reply = peers.add_peer(caller, address, terms)
     if role is not None:
-        caller.request("PATCH", f"{MEMBERS}/{reply['node_id']}", {"replica_only": _ROLES[role]})
+        caller.request("PATCH", f"{MEMBERS_ROUTE}/{reply['node_id']}", {"replica_only": _ROLES[role]})
     caller.show(reply, lambda one: [peers_table([one])])
 
 
@@ -250,9 +250,9 @@ def set_role(
     """Set whether a node's changes are replicated, or it is a read-only replica."""
     if role not in _ROLES:
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
-    member = find_node(caller.node, name, MEMBERS)
+    member = find_node(caller.node, name, MEMBERS_ROUTE)
     body = {"replica_only": _ROLES[role]}
-    reply = caller.request("PATCH", f"{MEMBERS}/{member['node_id']}", body)
+    reply = caller.request("PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body)
     effect = "only receives changes" if _ROLES[role] else "sends and receives changes"
     lines = [Text(f"{printable(name)} {effect}")]
     if _ROLES[role]:
@@ -404,7 +404,7 @@ def _key_for(url: str, secret: str | None) -> str | None:
 def _orphans_of(node: Target, node_id: int) -> str:
     """Describe the data that a node would leave behind, one sentence per line."""
     try:
-        reply = send_request(node, "GET", f"{MEMBERS}/{node_id}/orphans", deadline_s=_LONG_S)
+        reply = send_request(node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_LONG_S)
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
@@ -430,7 +430,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
         raise CommandError(text, Exit.INTERRUPTED) from None
     node_id = send_request(node, "GET", "/sync/status")["node_id"]
     if removes and not state["removed"] and not state["deleted"]:
-        send_request(node, "DELETE", f"{MEMBERS}/{node_id}")
+        send_request(node, "DELETE", f"{MEMBERS_ROUTE}/{node_id}")
         state = send_request(node, "GET", LEAVING)
     print_response({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:

@@ -15,4 +15,4 @@ def test_missing_fields_do_not_match_a_node_name(
     behind_nat = {"node_id": 7, "label": None, "name": "laptop", "address": None}
     monkeypatch.setattr(node_names, "send_request", lambda *_: {"items": [behind_nat]})
     with pytest.raises(CommandError, match="there is no node"):
-        node_names.find_node(Target(NOBODY, None), name, node_names.MEMBERS)
+        node_names.find_node(Target(NOBODY, None), name, node_names.MEMBERS_ROUTE)
