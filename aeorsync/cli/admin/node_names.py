@@ -13,7 +13,7 @@ PEERS_ROUTE: Final = "/sync/peers"
 """The route that lists a node's peer connections."""
 MEMBERS_ROUTE: Final = "/sync/members"
 """The route that lists all cluster members, including this node and unconnected ones."""
-_FIELDS: Final = ("node_id", "label", "name", "address")
+_IDENTIFYING_FIELDS: Final = ("node_id", "label", "name", "address")
 _LIST_OF: Final = {
     PEERS_ROUTE: ("peer", "aeorsync peers list"),
     MEMBERS_ROUTE: ("node", "aeorsync cluster status"),
@@ -26,7 +26,7 @@ def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse
     nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
     kind, command = _LIST_OF[route]
-    for field in _FIELDS:
+    for field in _IDENTIFYING_FIELDS:
         found = [one for one in nodes if one.get(field) and wanted in _spellings(one, field)]
         if len(found) == 1:
             peer: JsonResponse = found[0]
