@@ -14,7 +14,7 @@ PEERS_ROUTE: Final = "/sync/peers"
 MEMBERS_ROUTE: Final = "/sync/members"
 """The route that lists all cluster members, including this node and unconnected ones."""
 _IDENTIFYING_FIELDS: Final = ("node_id", "label", "name", "address")
-_LIST_OF: Final = {
+_NOUN_AND_LIST_COMMAND: Final = {
     PEERS_ROUTE: ("peer", "aeorsync peers list"),
     MEMBERS_ROUTE: ("node", "aeorsync cluster status"),
 }
@@ -25,7 +25,7 @@ def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse
     """Return the peer or member that the user named."""
     nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")
-    kind, command = _LIST_OF[route]
+    kind, command = _NOUN_AND_LIST_COMMAND[route]
     for field in _IDENTIFYING_FIELDS:
         found = [one for one in nodes if one.get(field) and wanted in _spellings(one, field)]
         if len(found) == 1:
