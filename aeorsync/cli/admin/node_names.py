@@ -18,7 +18,7 @@ _NOUN_AND_LIST_COMMAND: Final = {
     PEERS_ROUTE: ("peer", "aeorsync peers list"),
     MEMBERS_ROUTE: ("node", "aeorsync cluster status"),
 }
-_DEADLINE_S: Final = 3.0
+_COMPLETION_TIMEOUT_S: Final = 3.0
 
 
 def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse:
@@ -54,7 +54,7 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        nodes = send_request(server_of(context), "GET", route, deadline_s=_DEADLINE_S)["items"]
+        nodes = send_request(server_of(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S)["items"]
     except (AeorError, OSError):
         return []
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)
