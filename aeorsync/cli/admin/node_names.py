@@ -27,7 +27,7 @@ def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse
     wanted = name.rstrip("/")
     kind, command = _NOUN_AND_LIST_COMMAND[route]
     for field in _IDENTIFYING_FIELDS:
-        found = [one for one in nodes if one.get(field) and wanted in _spellings(one, field)]
+        found = [one for one in nodes if one.get(field) and wanted in _accepted_spellings(one, field)]
         if len(found) == 1:
             peer: JsonResponse = found[0]
             return peer
@@ -36,7 +36,7 @@ def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse
     raise CommandError(f"there is no {kind} {name}; see {command}", Exit.NOT_FOUND)
 
 
-def _spellings(node: JsonResponse, field: str) -> tuple[str, ...]:
+def _accepted_spellings(node: JsonResponse, field: str) -> tuple[str, ...]:
     """Return how a person may write a value: an address also as ``host:port``."""
     value = str(node[field])
     return (value, value.partition("://")[2]) if field == "address" else (value,)
