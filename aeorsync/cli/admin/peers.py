@@ -35,7 +35,7 @@ aeorsync peers set b --direction push --bandwidth-limit 500
 
 aeorsync peers push b
 """
-_CYCLE_S: Final = 90.0
+_SYNC_CYCLE_TIMEOUT_S: Final = 90.0
 _FLAGS: Final = {
     "--label": "label",
     "--path": "sync_paths",
@@ -196,7 +196,7 @@ def decide(
     """
     if choice not in {"delete", "keep"}:
         raise CommandError("specify delete or keep; nothing was changed", Exit.USAGE)
-    reply = caller.request("POST", "/sync/absence", {"files": choice}, deadline_s=_CYCLE_S)
+    reply = caller.request("POST", "/sync/absence", {"files": choice}, deadline_s=_SYNC_CYCLE_TIMEOUT_S)
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
         text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore can recover them"
@@ -219,7 +219,7 @@ def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str
     query = {"direction": direction}
     if peer is not None:
         query["peer"] = find_node(caller.node, peer)["node_id"]
-    reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_CYCLE_S)
+    reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_SYNC_CYCLE_TIMEOUT_S)
     caller.show(reply, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(reply, direction):
         raise CommandError(text, is_reported=True)
