@@ -36,7 +36,7 @@ aeorsync peers set b --direction push --bandwidth-limit 500
 aeorsync peers push b
 """
 _SYNC_CYCLE_TIMEOUT_S: Final = 90.0
-_FLAGS: Final = {
+_FIELD_BY_FLAG: Final = {
     "--label": "label",
     "--path": "sync_paths",
     "--exclude": "excludes",
@@ -262,7 +262,7 @@ def _draw_removal(reply: JsonResponse, readd_command: str) -> list[RenderableTyp
 def _readd_command(node: Target, peer: JsonResponse) -> str:
     """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
-    for flag, field in _FLAGS.items():
+    for flag, field in _FIELD_BY_FLAG.items():
         value = peer.get(field)
         if value is None or field in peer.get("inherited", ()):
             continue
