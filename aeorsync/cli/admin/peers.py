@@ -128,7 +128,7 @@ def peers() -> None:
 @peers.command("list")
 def list_peers(*, caller: RequestOptions) -> None:
     """List the peers of a node, with their states."""
-    none = Text(f"No peers. To add one: {_example_link(caller.node)}", "dim")
+    none = Text(f"No peers. To add one: {_example_add_command(caller.node)}", "dim")
     caller.show(
         caller.request("GET", "/sync/peers"),
         lambda response: [peers_table(response["items"]) if response["items"] else none],
@@ -224,11 +224,11 @@ def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str
     if text := describe_failed_cycles(reply, direction):
         raise CommandError(text, is_reported=True)
     if not reply["peers_synced"]:
-        text = f"there are no peers to {direction} with; add one: {_example_link(caller.node)}"
+        text = f"there are no peers to {direction} with; add one: {_example_add_command(caller.node)}"
         raise CommandError(text, is_reported=True)
 
 
-def _example_link(node: Target) -> str:
+def _example_add_command(node: Target) -> str:
     return node_command(node, "peers", "add", "http://host:6830")
 
 
