@@ -106,8 +106,8 @@ class PeerOptions:
         """Return the options that were given, keyed by their API field names."""
         options = {
             "label": self.label,
-            "sync_paths": _globs("--path", self.path),
-            "excludes": _globs("--exclude", self.exclude),
+            "sync_paths": _validate_globs("--path", self.path),
+            "excludes": _validate_globs("--exclude", self.exclude),
             "direction": self.direction,
             "enabled": self.enable,
             "compression": self.compression,
@@ -241,7 +241,7 @@ def _read_bandwidth_limit(text: str | None) -> int | str | None:
         raise CommandError("--bandwidth-limit must be a number, or default", Exit.USAGE) from error
 
 
-def _globs(flag: str, given: list[str] | None) -> list[str] | None:
+def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
     """Return the given globs after a check; older nodes accept globs that match nothing."""
     try:
         return None if given is None else list(read_globs([glob for glob in given if glob]))
