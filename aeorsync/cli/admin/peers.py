@@ -178,7 +178,7 @@ def remove(peer: NodeArgument, *, caller: RequestOptions) -> None:
     """Remove a peer connection. Both nodes keep their files."""
     removed = find_node(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
-    caller.show(reply, lambda response: _draw_removal(response, _readd_command(caller.node, removed)))
+    caller.show(reply, lambda response: _render_removed_peer(response, _readd_command(caller.node, removed)))
 
 
 @peers.command("decide")
@@ -249,7 +249,7 @@ def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 
 
-def _draw_removal(reply: JsonResponse, readd_command: str) -> list[RenderableType]:
+def _render_removed_peer(reply: JsonResponse, readd_command: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
         reason = reply.get("reason") or "it does not respond"
