@@ -34,7 +34,7 @@ aeorsync policies set /books --keep-versions 365d
 
 aeorsync policies remove /drafts
 """
-_URL: Final = "/sync/policies"
+_POLICIES_ROUTE: Final = "/sync/policies"
 _ALL: Final = "all"
 _NOTHING: Final = "none"
 
@@ -57,7 +57,7 @@ def list_policies(*, caller: RequestOptions) -> None:
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. To create one: {example}", "dim")
     caller.show(
-        caller.request("GET", _URL), lambda it: [_table(it["items"]) if it["items"] else none]
+        caller.request("GET", _POLICIES_ROUTE), lambda it: [_table(it["items"]) if it["items"] else none]
     )
 
 
@@ -123,7 +123,7 @@ def change(
             "specify --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
         )
         raise CommandError(text, Exit.USAGE)
-    policy = caller.request("PUT", _URL, {"path": require_path(folder), **body})
+    policy = caller.request("PUT", _POLICIES_ROUTE, {"path": require_path(folder), **body})
     caller.show(policy, _drawn_change)
     warn_of_unmatched(caller.node, "the policy", [policy["path"]])
 
@@ -143,7 +143,7 @@ def diverged(*, caller: RequestOptions) -> None:
 @policies.command("remove")
 def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
-    reply = caller.request("DELETE", f"{_URL}?path={quote(require_path(folder))}")
+    reply = caller.request("DELETE", f"{_POLICIES_ROUTE}?path={quote(require_path(folder))}")
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 
