@@ -36,7 +36,7 @@ aeorsync policies remove /drafts
 """
 _POLICIES_ROUTE: Final = "/sync/policies"
 _ALL: Final = "all"
-_NOTHING: Final = "none"
+_NONE: Final = "none"
 
 FolderArgument = Annotated[
     str, typer.Argument(metavar="FOLDER", help="Folder on the server; / for everything.")
@@ -112,7 +112,7 @@ def change(
         "keep_versions": keep_versions,
     }
     body: dict[str, Any] = {
-        name: None if text == _NOTHING else text for name, text in given.items() if text is not None
+        name: None if text == _NONE else text for name, text in given.items() if text is not None
     }
     if writers is not None:
         body["writers"] = _names(writers, "list the nodes that may write, or specify all")
@@ -149,7 +149,7 @@ def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
 
 def _names(text: str, advice: str) -> list[str] | None:
     """Parse a list of names. Returns an empty list for "all" and None for "none"."""
-    if text == _NOTHING:
+    if text == _NONE:
         return None
     names = [one.strip() for one in text.split(",") if one.strip()]
     if not names:
