@@ -115,9 +115,9 @@ def change(
         name: None if text == _NONE else text for name, text in given.items() if text is not None
     }
     if writers is not None:
-        body["writers"] = _names(writers, "list the nodes that may write, or specify all")
+        body["writers"] = _split_name_list(writers, "list the nodes that may write, or specify all")
     if zones is not None:
-        body["zones"] = _names(zones, "list the zones, or specify all")
+        body["zones"] = _split_name_list(zones, "list the zones, or specify all")
     if not body:
         text = (
             "specify --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
@@ -147,7 +147,7 @@ def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 
-def _names(text: str, advice: str) -> list[str] | None:
+def _split_name_list(text: str, advice: str) -> list[str] | None:
     """Parse a list of names. Returns an empty list for "all" and None for "none"."""
     if text == _NONE:
         return None
