@@ -137,7 +137,7 @@ def diverged(*, caller: RequestOptions) -> None:
         page = caller.request("GET", f"/sync/diverged?after={quote(after)}")
         found += page["items"]
         after = page["next"]
-    caller.show({"items": found, "count": len(found)}, _drawn_diverged)
+    caller.show({"items": found, "count": len(found)}, _render_diverged_paths)
 
 
 @policies.command("remove")
@@ -157,7 +157,7 @@ def _split_name_list(text: str, advice: str) -> list[str] | None:
     return [] if names == [_ALL] else names
 
 
-def _drawn_diverged(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_diverged_paths(reply: JsonResponse) -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("No changes on this node are held back by a policy.")]
     rows = [
