@@ -124,7 +124,7 @@ def change(
         )
         raise CommandError(text, Exit.USAGE)
     policy = caller.request("PUT", _POLICIES_ROUTE, {"path": require_path(folder), **body})
-    caller.show(policy, _drawn_change)
+    caller.show(policy, _render_updated_policy)
     warn_of_unmatched(caller.node, "the policy", [policy["path"]])
 
 
@@ -167,7 +167,7 @@ def _render_diverged_paths(reply: JsonResponse) -> Iterable[RenderableType]:
     return [*lines, Text(f"{count(reply['count'], 'path')} only on this node", "dim")]
 
 
-def _drawn_change(policy: JsonResponse) -> Iterable[RenderableType]:
+def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:
     yield _table([policy])
     if policy["writers"]:
         text = (
