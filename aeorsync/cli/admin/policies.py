@@ -57,7 +57,7 @@ def list_policies(*, caller: RequestOptions) -> None:
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. To create one: {example}", "dim")
     caller.show(
-        caller.request("GET", _POLICIES_ROUTE), lambda it: [_table(it["items"]) if it["items"] else none]
+        caller.request("GET", _POLICIES_ROUTE), lambda it: [_policies_table(it["items"]) if it["items"] else none]
     )
 
 
@@ -168,7 +168,7 @@ def _render_diverged_paths(reply: JsonResponse) -> Iterable[RenderableType]:
 
 
 def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:
-    yield _table([policy])
+    yield _policies_table([policy])
     if policy["writers"]:
         text = (
             "Changes made to this folder on other nodes are not replicated. List them there with"
@@ -178,7 +178,7 @@ def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:
         yield Text(warning, "yellow")
 
 
-def _table(items: list[dict[str, Any]]) -> Table:
+def _policies_table(items: list[dict[str, Any]]) -> Table:
     found = table("FOLDER", "WRITERS", "CONFLICTS", "CONSISTENCY", "COPIES", "VERSIONS")
     for one in items:
         names = one["writer_names"]
