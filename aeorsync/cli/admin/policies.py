@@ -184,12 +184,12 @@ def _policies_table(items: list[dict[str, Any]]) -> Table:
         names = one["writer_names"]
         writers = "-" if names is None else ", ".join(names) or "all nodes"
         kept = one.get("keep_versions")  # an older node has none
-        rest = (one["conflicts"], one["consistency"], _copies(one), kept)
+        rest = (one["conflicts"], one["consistency"], _format_copies(one), kept)
         found.add_row(one["path"], writers, *(text or "-" for text in rest))
     return found
 
 
-def _copies(policy: JsonResponse) -> str:
+def _format_copies(policy: JsonResponse) -> str:
     """Format a policy's number of copies and its zones. Empty if neither is set."""
     number, zones = policy.get("copies"), policy.get("zones")  # an older node has neither
     where = "" if zones is None else f"in {', '.join(zones) or 'all zones'}"
