@@ -43,7 +43,7 @@ aeorsync share --list
 
 aeorsync keys revoke 'Photos for the yearbook'
 """
-_HERE: Final = "on this machine"
+_THIS_MACHINE: Final = "on this machine"
 _MAX_PASSWORD: Final = 1024  # bytes that are read
 _NEAR_MS: Final = 86_400_000  # an expiry this close is shown with its time
 _MADE: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
@@ -170,7 +170,7 @@ def _draw_made(created: JsonResponse) -> list[RenderableType]:
     )
     where = _describe_reachability(str(created["url"]))
     text = f"It works only {where}."
-    if where == _HERE:
+    if where == _THIS_MACHINE:
         text += (
             " To share it, replace the host with this machine's name or address, or start "
             "the node with --share-url."
@@ -185,10 +185,10 @@ def _describe_reachability(url: str) -> str:
         address = ip_address(host)
     except ValueError:
         if host == "localhost":
-            return _HERE
+            return _THIS_MACHINE
         return "in your network" if "." not in host or host.endswith((".local", ".lan")) else ""
     if address.is_loopback:
-        return _HERE
+        return _THIS_MACHINE
     return "in your network" if address.is_private else ""
 
 
