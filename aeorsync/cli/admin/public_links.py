@@ -44,7 +44,7 @@ aeorsync share --list
 aeorsync keys revoke 'Photos for the yearbook'
 """
 _THIS_MACHINE: Final = "on this machine"
-_MAX_PASSWORD: Final = 1024  # bytes that are read
+_MAX_PASSWORD_BYTES: Final = 1024  # bytes that are read
 _NEAR_MS: Final = 86_400_000  # an expiry this close is shown with its time
 _MADE: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
 
@@ -141,7 +141,7 @@ def share(
 def _ask_password() -> str:
     if sys.stdin.isatty():
         return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
-    line = decode_text(sys.stdin.buffer.readline(_MAX_PASSWORD)).rstrip("\r\n")
+    line = decode_text(sys.stdin.buffer.readline(_MAX_PASSWORD_BYTES)).rstrip("\r\n")
     if not line:
         raise CommandError("--password reads a line from standard input, but the input is empty")
     return line
