@@ -45,7 +45,7 @@ aeorsync keys revoke 'Photos for the yearbook'
 """
 _THIS_MACHINE: Final = "on this machine"
 _MAX_PASSWORD_BYTES: Final = 1024  # bytes that are read
-_NEAR_MS: Final = 86_400_000  # an expiry this close is shown with its time
+_SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
 _MADE: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
 
 commands = Commands()
@@ -210,5 +210,5 @@ def _draw_list(reply: JsonResponse) -> list[RenderableType]:
 
 def _format_day(ms: int) -> str:
     day = datetime.fromtimestamp(ms / 1000, UTC).astimezone()
-    is_near = abs(ms - SystemClock().now_ms()) < _NEAR_MS
+    is_near = abs(ms - SystemClock().now_ms()) < _SHOW_TIME_WITHIN_MS
     return f"{day.day} {day:%B}, {day:%H:%M}" if is_near else f"{day.day} {day:%B %Y}"
