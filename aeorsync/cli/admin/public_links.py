@@ -46,7 +46,7 @@ aeorsync keys revoke 'Photos for the yearbook'
 _THIS_MACHINE: Final = "on this machine"
 _MAX_PASSWORD_BYTES: Final = 1024  # bytes that are read
 _SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
-_MADE: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
+_CREATED_LINK_FIELDS: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
 
 commands = Commands()
 
@@ -133,7 +133,7 @@ def share(
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with hint_if_not_synced_yet(what):
         created = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
-    caller.show({name: created[name] for name in _MADE}, _draw_made)
+    caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _draw_made)
     for text in created.get("warnings", ()):
         say(Text(printable(text), "yellow"), err=True)
 
