@@ -125,7 +125,7 @@ def share(
         raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
     if path is None:
         items = [
-            _item(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one
+            _link_summary(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one
         ]
         caller.show({"items": items}, _draw_list)
         return
@@ -147,7 +147,7 @@ def _ask_password() -> str:
     return line
 
 
-def _item(key: dict[str, Any]) -> dict[str, Any]:
+def _link_summary(key: dict[str, Any]) -> dict[str, Any]:
     link = key["public_link"]
     return {
         "url": link["url"],
