@@ -133,7 +133,7 @@ def share(
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with hint_if_not_synced_yet(what):
         created = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
-    caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _draw_made)
+    caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)
     for text in created.get("warnings", ()):
         say(Text(printable(text), "yellow"), err=True)
 
@@ -163,7 +163,7 @@ def _link_summary(key: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _draw_made(created: JsonResponse) -> list[RenderableType]:
+def _render_created_link(created: JsonResponse) -> list[RenderableType]:
     does = "upload files" if created["hand_in"] else "view and download"
     line = Text(str(created["url"]), "bold").append(
         f"     {does}, until {_format_day(created['expires_at'])}", "not bold"
