@@ -127,7 +127,7 @@ def share(
         items = [
             _link_summary(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one
         ]
-        caller.show({"items": items}, _draw_list)
+        caller.show({"items": items}, _render_link_list)
         return
     what = resolve_path(path, caller)
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
@@ -192,7 +192,7 @@ def _describe_reachability(url: str) -> str:
     return "in your network" if address.is_private else ""
 
 
-def _draw_list(reply: JsonResponse) -> list[RenderableType]:
+def _render_link_list(reply: JsonResponse) -> list[RenderableType]:
     if not reply["items"]:
         return [Text("no links", "dim")]
     rows = []
