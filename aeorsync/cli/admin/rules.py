@@ -22,7 +22,7 @@ from aeorsync.core.auth.access import rules_inside
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
 
-_NOTHING: Final = "--------"
+_NO_ACCESS: Final = "--------"
 _READ: Final = "-r--l---"
 _WRITE: Final = "crudl---"
 
@@ -61,7 +61,7 @@ class Rules:
         if self == Rules():
             return None
         api_rules = [_parse_raw_rule(text) for text in self.rule or ()]
-        words = [(_NOTHING, self.deny), (_READ, self.read), (_WRITE, self.write)]
+        words = [(_NO_ACCESS, self.deny), (_READ, self.read), (_WRITE, self.write)]
         path_rules = [(_names(path), flags) for flags, paths in words for path in paths or ()]
         # The sort is stable, so for equal paths the stricter option comes first.
         for names, flags in sorted(path_rules, key=lambda one: -len(one[0])):
@@ -71,7 +71,7 @@ class Rules:
 
 def warn_of_unmatched_denials(node: Target, api_rules: Sequence[Mapping[str, str]] | None) -> None:
     """Warn of each rule that denies a path which the node does not have."""
-    denied = (glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NOTHING)
+    denied = (glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NO_ACCESS)
     warn_of_unmatched(node, "the denial", denied)
 
 
