@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
+from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.users import user_id
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
@@ -85,7 +85,7 @@ def create(
         int | None,
         typer.Option(min=1, max=3650, help="Days until the key expires. (default: 730)"),
     ] = None,
-    rules: Rules,
+    rules: AccessOptions,
     root: Annotated[
         bool, typer.Option("--root", help="Create a root key, which has full access.")
     ] = False,

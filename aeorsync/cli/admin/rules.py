@@ -28,7 +28,7 @@ _WRITE: Final = "crudl---"
 
 
 @dataclass(frozen=True)
-class Rules:
+class AccessOptions:
     """The options that set the permissions of a key or user."""
 
     rule: Annotated[
@@ -58,7 +58,7 @@ class Rules:
 
     def to_api_rules(self) -> list[dict[str, str]] | None:
         """Return the API rules for these options, or None if no option was given."""
-        if self == Rules():
+        if self == AccessOptions():
             return None
         api_rules = [_parse_raw_rule(text) for text in self.rule or ()]
         words = [(_NO_ACCESS, self.deny), (_READ, self.read), (_WRITE, self.write)]

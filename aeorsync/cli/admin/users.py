@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.rules import Rules, format_rules, warn_of_unmatched_denials
+from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -73,7 +73,7 @@ def add(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Letters, digits and . - _ + @")],
     *,
     notes: UserDetails,
-    rules: Rules,
+    rules: AccessOptions,
     with_key: Annotated[
         str | None,
         typer.Option(
@@ -107,7 +107,7 @@ def change(
     enable: Annotated[
         bool | None, typer.Option("--enable/--disable", help="Enable or disable the user's keys.")
     ] = None,
-    rules: Rules,
+    rules: AccessOptions,
     no_rules: Annotated[
         bool,
         typer.Option(

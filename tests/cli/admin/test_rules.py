@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.cli.admin.rules import Rules, format_rules
+from aeorsync.cli.admin.rules import AccessOptions, format_rules
 from aeorsync.cli.node_call import CommandError
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import read_rules
@@ -12,7 +12,7 @@ from aeorsync.core.auth.api_keys import read_rules
 
 def test_a_folder_and_what_is_in_it_are_shown_on_one_line() -> None:
     stated = read_rules(
-        Rules(["/x=crudl---"], ["docs", "/"], None, ["docs/private"]).to_api_rules() or []
+        AccessOptions(["/x=crudl---"], ["docs", "/"], None, ["docs/private"]).to_api_rules() or []
     )
     listed = [{"glob": one.glob, "permitted": one.permitted} for one in stated]
     assert format_rules(listed).splitlines() == [
@@ -33,13 +33,13 @@ NAMES = st.text(
 
 
 def access(**words: list[str]) -> Access:
-    stated = read_rules(Rules(**words).to_api_rules() or [])
+    stated = read_rules(AccessOptions(**words).to_api_rules() or [])
     return Access.of([[(one.glob, one.permitted) for one in stated]])
 
 
 def test_no_options_give_no_rules() -> None:
-    assert Rules().to_api_rules() is None
-    assert Rules([]).to_api_rules() == []
+    assert AccessOptions().to_api_rules() is None
+    assert AccessOptions([]).to_api_rules() == []
 
 
 def test_a_folder_rule_covers_the_folder_and_its_contents() -> None:
@@ -65,17 +65,17 @@ def test_the_stricter_option_wins_for_the_same_path() -> None:
 
 
 def test_raw_rules_come_first_and_in_order() -> None:
-    stated = Rules(["/b/*=x=crudl---", "/a/**=-r--l---"], write=["/a"]).to_api_rules()
+    stated = AccessOptions(["/b/*=x=crudl---", "/a/**=-r--l---"], write=["/a"]).to_api_rules()
     assert stated is not None
     assert stated[:2] == [{"/b/*=x": "crudl---"}, {"/a/**": "-r--l---"}]
     with pytest.raises(CommandError):
-        Rules(["/a/**"]).to_api_rules()
+        AccessOptions(["/a/**"]).to_api_rules()
 
 
 @pytest.mark.parametrize("path", ["", "a/../b", "a//b"])
 def test_an_invalid_path_is_rejected(path: str) -> None:
     with pytest.raises(CommandError):
-        Rules(read=[path]).to_api_rules()
+        AccessOptions(read=[path]).to_api_rules()
 
 
 @given(NAMES)
