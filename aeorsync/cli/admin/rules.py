@@ -62,7 +62,7 @@ class AccessOptions:
             return None
         api_rules = [_parse_raw_rule(text) for text in self.rule or ()]
         words = [(_NO_ACCESS, self.deny), (_READ, self.read), (_WRITE, self.write)]
-        path_rules = [(_names(path), flags) for flags, paths in words for path in paths or ()]
+        path_rules = [(_path_components(path), flags) for flags, paths in words for path in paths or ()]
         # The sort is stable, so for equal paths the stricter option comes first.
         for names, flags in sorted(path_rules, key=lambda one: -len(one[0])):
             api_rules += [{glob: permitted} for glob, permitted in rules_inside(names, flags)]
@@ -98,7 +98,7 @@ def _parse_raw_rule(text: str) -> dict[str, str]:
     return {glob: flags}
 
 
-def _names(path: str) -> list[str]:
+def _path_components(path: str) -> list[str]:
     require_path(path)
     try:
         return to_names(parse(path))
