@@ -29,7 +29,7 @@ aeorsync snapshots create before-the-move
 
 aeorsync snapshots restore before-the-move --path docs/plan.txt
 """
-_LONG_S: Final = 3600.0
+_RESTORE_TIMEOUT_S: Final = 3600.0
 """The timeout for restoring a whole tree."""
 PRE_RESTORE: Final = "auto-pre-restore"
 """The name prefix of the snapshots taken before a restore. A timestamp follows it."""
@@ -91,10 +91,10 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
         snapshot = latest_pre_restore([one["name"] for one in known])
     if path is None:
         # In this field the server looks for an id first, and then for a name.
-        reply = caller.request("POST", "/versions/restore", {"name": snapshot}, deadline_s=_LONG_S)
+        reply = caller.request("POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S)
     else:
         url_path = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
-        reply = caller.request("POST", url_path, {"snapshot": snapshot}, deadline_s=_LONG_S)
+        reply = caller.request("POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S)
     caller.show(reply, _draw_restored)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
