@@ -31,7 +31,7 @@ aeorsync snapshots restore before-the-move --path docs/plan.txt
 """
 _RESTORE_TIMEOUT_S: Final = 3600.0
 """The timeout for restoring a whole tree."""
-PRE_RESTORE: Final = "auto-pre-restore"
+PRE_RESTORE_PREFIX: Final = "auto-pre-restore"
 """The name prefix of the snapshots taken before a restore. A timestamp follows it."""
 
 SnapshotArgument = Annotated[str, typer.Argument(metavar="SNAPSHOT", help="Name or id.")]
@@ -86,7 +86,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
     if path == "":
         # For example from an unset variable of a script.
         raise CommandError("--path is empty; omit it to restore everything", Exit.USAGE)
-    if snapshot == PRE_RESTORE:
+    if snapshot == PRE_RESTORE_PREFIX:
         known = caller.request("GET", "/versions/snapshots")["items"]
         snapshot = latest_pre_restore([one["name"] for one in known])
     if path is None:
@@ -103,13 +103,13 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
 
 
 def latest_pre_restore(names: Sequence[str]) -> str:
-    """Return the snapshot that `PRE_RESTORE` means, of some names, oldest first."""
-    if PRE_RESTORE in names:
-        return PRE_RESTORE
-    if matching := [name for name in names if name.startswith(f"{PRE_RESTORE} ")]:
+    """Return the snapshot that `PRE_RESTORE_PREFIX` means, of some names, oldest first."""
+    if PRE_RESTORE_PREFIX in names:
+        return PRE_RESTORE_PREFIX
+    if matching := [name for name in names if name.startswith(f"{PRE_RESTORE_PREFIX} ")]:
         return matching[-1]
     raise CommandError(
-        f"there is no snapshot {PRE_RESTORE}: only a restore from a snapshot creates one. To "
+        f"there is no snapshot {PRE_RESTORE_PREFIX}: only a restore from a snapshot creates one. To "
         "undo another restore, run the command that it printed, or find the time with "
         "aeorsync history",
         Exit.NOT_FOUND,

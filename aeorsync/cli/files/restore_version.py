@@ -4,7 +4,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.admin.snapshots import PRE_RESTORE, latest_pre_restore
+from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
@@ -24,7 +24,7 @@ def restore_version(
     where: ServerPath, *, snapshot: str | None, version: str | None, as_json: bool
 ) -> None:
     """Restore a path from a snapshot or to a specific version."""
-    if snapshot == PRE_RESTORE:
+    if snapshot == PRE_RESTORE_PREFIX:
         known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore([one.name for one in known])
 
