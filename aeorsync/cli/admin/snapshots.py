@@ -88,7 +88,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
         raise CommandError("--path is empty; omit it to restore everything", Exit.USAGE)
     if snapshot == PRE_RESTORE_PREFIX:
         known = caller.request("GET", "/versions/snapshots")["items"]
-        snapshot = latest_pre_restore([one["name"] for one in known])
+        snapshot = latest_pre_restore_snapshot([one["name"] for one in known])
     if path is None:
         # In this field the server looks for an id first, and then for a name.
         reply = caller.request("POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S)
@@ -102,7 +102,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
         raise CommandError(text, is_reported=True)
 
 
-def latest_pre_restore(names: Sequence[str]) -> str:
+def latest_pre_restore_snapshot(names: Sequence[str]) -> str:
     """Return the snapshot that `PRE_RESTORE_PREFIX` means, of some names, oldest first."""
     if PRE_RESTORE_PREFIX in names:
         return PRE_RESTORE_PREFIX

@@ -4,7 +4,7 @@ from typing import Final
 
 from rich.text import Text
 
-from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore
+from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_snapshot
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines, name_of
 from aeorsync.cli.files.restore_target import RestoreTarget
@@ -26,7 +26,7 @@ def restore_version(
     """Restore a path from a snapshot or to a specific version."""
     if snapshot == PRE_RESTORE_PREFIX:
         known = run_with_client(where.node, lambda client: client.snapshots())
-        snapshot = latest_pre_restore([one.name for one in known])
+        snapshot = latest_pre_restore_snapshot([one.name for one in known])
 
     async def restore(client: BaseClient) -> tuple[Restored, bool]:
         existed = await client.exists(where.path)
