@@ -55,7 +55,7 @@ commands.add_typer(snapshots, name="snapshot", epilog=EPILOG)
 @snapshots.command("list")
 def list_snapshots(*, caller: RequestOptions) -> None:
     """List the snapshots, oldest first."""
-    caller.show(caller.request("GET", "/versions/snapshots"), _draw_list)
+    caller.show(caller.request("GET", "/versions/snapshots"), _render_snapshot_list)
 
 
 @snapshots.command("create", epilog=EPILOG)
@@ -116,7 +116,7 @@ def latest_pre_restore_snapshot(names: Sequence[str]) -> str:
     )
 
 
-def _draw_list(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_snapshot_list(reply: JsonResponse) -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("no snapshots")]
     rows = [
