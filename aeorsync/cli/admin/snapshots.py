@@ -65,7 +65,7 @@ def create(
     caller: RequestOptions,
 ) -> None:
     """Take a snapshot of all files. This is instant and uses almost no space."""
-    caller.show(caller.request("POST", "/versions/snapshots", {"name": name}), _draw_created)
+    caller.show(caller.request("POST", "/versions/snapshots", {"name": name}), _render_created_snapshot)
 
 
 @snapshots.command("delete")
@@ -131,7 +131,7 @@ def _render_snapshot_list(reply: JsonResponse) -> Iterable[RenderableType]:
     return aligned_lines(("NAME", "MADE", "KIND", "ID"), rows)
 
 
-def _draw_created(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_created_snapshot(reply: JsonResponse) -> Iterable[RenderableType]:
     word = "already exists, and nothing has changed since" if reply.get("duplicate") else "made"
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
