@@ -95,7 +95,7 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
     else:
         url_path = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
         reply = caller.request("POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S)
-    caller.show(reply, _draw_restored)
+    caller.show(reply, _render_restore_result)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
         text = f"not restored: {join_printable(private)}. Restore each with {command}"
@@ -136,7 +136,7 @@ def _render_created_snapshot(reply: JsonResponse) -> Iterable[RenderableType]:
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
 
-def _draw_restored(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_restore_result(reply: JsonResponse) -> Iterable[RenderableType]:
     private = skipped_private_lines(reply.get("private", ()))
     if not reply["changed"]:
         return [
