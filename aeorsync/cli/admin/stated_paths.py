@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
 
 
-class _Match(NamedTuple):
+class _ClosestPath(NamedTuple):
     """The stored path that is closest to a path in a rule."""
 
     path: TreePath | None = None  # differs at most in letter case and Unicode form
@@ -55,7 +55,7 @@ def _check(node: Target, path: TreePath) -> str | None:
     return None
 
 
-async def _find(client: "BaseClient", path: TreePath) -> _Match:
+async def _find(client: "BaseClient", path: TreePath) -> _ClosestPath:
     """Look a path up name by name, so that no name inside a private folder is sent."""
     found, names = ROOT, to_names(path)
     for depth, name in enumerate(names, 1):
@@ -64,9 +64,9 @@ async def _find(client: "BaseClient", path: TreePath) -> _Match:
         except NotFoundError:
             alike = [one async for one in client.list(found) if fold(one.name) == fold(name)]
             if not alike:
-                return _Match()
+                return _ClosestPath()
             entry = min(alike, key=lambda one: to_nfc(one.name) != to_nfc(name))
         found = TreePath(entry.path)
         if depth < len(names) and not entry.is_folder:
-            return _Match(private_root=found if is_marker_type(entry.content_type) else None)
-    return _Match(found)
+            return _ClosestPath(private_root=found if is_marker_type(entry.content_type) else None)
+    return _ClosestPath(found)
