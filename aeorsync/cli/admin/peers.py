@@ -13,7 +13,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.node_names import complete_peer, find_node
-from aeorsync.cli.admin.stated_paths import warn_of_unmatched
+from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
@@ -146,7 +146,7 @@ def add(
 ) -> None:
     """Connect a node to another node in its cluster."""
     caller.show(add_peer(caller, address, terms), lambda peer: [peers_table([peer])])
-    warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
+    warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
 
 def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> JsonResponse:
@@ -170,7 +170,7 @@ def change(
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
     caller.show(caller.request("PATCH", url_path, body), lambda peer: [peers_table([peer])])
-    warn_of_unmatched(caller.node, "the exclusion", terms.exclude or ())
+    warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
 
 @peers.command("remove")

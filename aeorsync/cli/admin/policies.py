@@ -9,7 +9,7 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from aeorsync.cli.admin.stated_paths import warn_of_unmatched
+from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse
@@ -125,7 +125,7 @@ def change(
         raise CommandError(text, Exit.USAGE)
     policy = caller.request("PUT", _POLICIES_ROUTE, {"path": require_path(folder), **body})
     caller.show(policy, _render_updated_policy)
-    warn_of_unmatched(caller.node, "the policy", [policy["path"]])
+    warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
 
 
 @policies.command("diverged")

@@ -14,7 +14,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.admin.stated_paths import warn_of_unmatched
+from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit, Target
@@ -72,7 +72,7 @@ class AccessOptions:
 def warn_of_unmatched_denials(node: Target, api_rules: Sequence[Mapping[str, str]] | None) -> None:
     """Warn of each rule that denies a path which the node does not have."""
     denied = (glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NO_ACCESS)
-    warn_of_unmatched(node, "the denial", denied)
+    warn_of_unmatched_globs(node, "the denial", denied)
 
 
 def format_rules(rules: Sequence[Mapping[str, str]]) -> str:

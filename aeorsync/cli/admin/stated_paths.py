@@ -32,7 +32,7 @@ class _ClosestPath(NamedTuple):
     private_root: TreePath | None = None  # the private folder that contains the path in the rule
 
 
-def warn_of_unmatched(node: Target, what: str, globs: Iterable[str]) -> None:
+def warn_of_unmatched_globs(node: Target, what: str, globs: Iterable[str]) -> None:
     """Warn of each glob whose fixed part does not exist; ``what`` is such as "the denial"."""
     for text in dict.fromkeys(filter(None, map(fixed_part, globs))):
         # The change itself has succeeded, so a failed check must not fail the command.
