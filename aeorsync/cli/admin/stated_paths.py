@@ -37,11 +37,11 @@ def warn_of_unmatched_globs(node: Target, what: str, globs: Iterable[str]) -> No
     for text in dict.fromkeys(filter(None, map(fixed_part, globs))):
         # The change itself has succeeded, so a failed check must not fail the command.
         with suppress(CommandError, BadRequestError, NotFoundError):
-            if problem := _check(node, parse(text)):
+            if problem := _describe_mismatch(node, parse(text)):
                 say(Text(printable(f"warning: {what} {problem}"), "yellow"), err=True)
 
 
-def _check(node: Target, path: TreePath) -> str | None:
+def _describe_mismatch(node: Target, path: TreePath) -> str | None:
     found = run_with_client(node, lambda client: _find(client, path))
     if found.private_root is not None:
         return (
