@@ -42,7 +42,7 @@ def warn_of_unmatched_globs(node: Target, what: str, globs: Iterable[str]) -> No
 
 
 def _describe_mismatch(node: Target, path: TreePath) -> str | None:
-    found = run_with_client(node, lambda client: _find(client, path))
+    found = run_with_client(node, lambda client: _find_closest_path(client, path))
     if found.private_root is not None:
         return (
             f"for {path} has no effect: names in the private folder {found.private_root} are"
@@ -55,7 +55,7 @@ def _describe_mismatch(node: Target, path: TreePath) -> str | None:
     return None
 
 
-async def _find(client: "BaseClient", path: TreePath) -> _ClosestPath:
+async def _find_closest_path(client: "BaseClient", path: TreePath) -> _ClosestPath:
     """Look a path up name by name, so that no name inside a private folder is sent."""
     found, names = ROOT, to_names(path)
     for depth, name in enumerate(names, 1):
