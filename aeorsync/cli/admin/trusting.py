@@ -40,7 +40,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Guest, Welcome
 
-UNENCRYPTED: Final = (
+UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "
     "key and the files."
 )

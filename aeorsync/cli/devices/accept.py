@@ -73,7 +73,7 @@ def accept(
     The command installs a background service and succeeds once that service has synced the folder.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
-    from aeorsync.cli.admin.trusting import UNENCRYPTED, parse_code, redeem  # noqa: PLC0415
+    from aeorsync.cli.admin.trusting import UNENCRYPTED_WARNING, parse_code, redeem  # noqa: PLC0415
     from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
         configured_folders,
         require_valid_location,
@@ -104,7 +104,7 @@ def accept(
         if is_sensitive and all(one.local != local for one in configured_folders()):
             _confirm_sharing(local, "Ask for a new code, and specify a folder after the code")
     if not node.url.startswith("https:"):
-        say(Text(UNENCRYPTED.format(node.url), "yellow"), err=True)
+        say(Text(UNENCRYPTED_WARNING.format(node.url), "yellow"), err=True)
     kept = set_up_folder(
         node,
         path,

@@ -285,9 +285,9 @@ def _show(made: JsonResponse) -> None:
     until = datetime.fromtimestamp(made["expires_at"] / 1000, UTC).astimezone()
     say(Text.assemble("On the other computer:  ", (printable(made["command"]), "bold")))
     if made["url"].startswith("http:"):
-        from aeorsync.cli.admin.trusting import UNENCRYPTED  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.admin.trusting import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
-        say(Text(UNENCRYPTED.format(printable(made["url"])), "yellow"), err=True)
+        say(Text(UNENCRYPTED_WARNING.format(printable(made["url"])), "yellow"), err=True)
     text = f"The code works once, until {until:%H:%M}."
     if made["path"] is None or not sys.stdout.isatty():
         say(Text(text))
