@@ -136,9 +136,9 @@ def _target_from_api_key(
     if address.startswith("https:") and expected_fingerprint(fingerprint) is None:
         cluster_ca = cluster_ca or ca_file_from_environment()
     if cluster_ca is None:
-        from aeorsync.cli.admin.trusting import trusted_authority  # noqa: PLC0415
+        from aeorsync.cli.admin.trusting import establish_trusted_ca  # noqa: PLC0415
 
-        cluster_ca = trusted_authority(address, fingerprint)
+        cluster_ca = establish_trusted_ca(address, fingerprint)
     return Target(address, secret or None, cluster_ca)
 
 

@@ -46,7 +46,7 @@ UNENCRYPTED_WARNING: Final = (
 )
 
 
-def trusted_authority(address: str, flag: str | None) -> Path | None:
+def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
     """Return the CA file to trust for a server, or None to use the system's CAs."""
     given = expected_fingerprint(flag)
     if not address.startswith("https:"):

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.admin import trusting
-from aeorsync.cli.admin.trusting import trusted_authority
+from aeorsync.cli.admin.trusting import establish_trusted_ca
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.core.auth.certificates import CertificateAuthority
@@ -52,7 +52,7 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
 
 
 def log_in(fingerprint: str | None = None) -> None:
-    file = trusted_authority(ADDRESS, fingerprint)
+    file = establish_trusted_ca(ADDRESS, fingerprint)
     assert file is not None
     Profiles.find().save(Profile("default", ADDRESS, "k", file))
 
@@ -86,11 +86,11 @@ def test_without_a_terminal_the_fingerprint_is_required(
 
 def test_a_certificate_that_the_system_trusts_needs_no_prompt(server: Server) -> None:
     server.is_trusted = True
-    assert trusted_authority(ADDRESS, None) is None
-    assert trusted_authority("http://nas:6830", None) is None
+    assert establish_trusted_ca(ADDRESS, None) is None
+    assert establish_trusted_ca("http://nas:6830", None) is None
     server.is_trusted, server.shown = False, None
-    assert trusted_authority(ADDRESS, None) is None
+    assert establish_trusted_ca(ADDRESS, None) is None
     with pytest.raises(CommandError, match="does not prove"):
-        trusted_authority(ADDRESS, fingerprint(OLD))
+        establish_trusted_ca(ADDRESS, fingerprint(OLD))
     with pytest.raises(CommandError, match="is not encrypted"):
-        trusted_authority("http://nas:6830", fingerprint(OLD))
+        establish_trusted_ca("http://nas:6830", fingerprint(OLD))
