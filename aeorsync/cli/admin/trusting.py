@@ -54,7 +54,7 @@ def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
             text = f"--fingerprint: {address} is not encrypted, so it has no certificate"
             raise CommandError(f"{text}; nothing was stored", Exit.CONFIG)
         return None
-    authority = asyncio.run(_fetch_authority(address, is_needed=given is not None))
+    authority = asyncio.run(_fetch_ca_certificate(address, is_needed=given is not None))
     if authority is None:
         if given is None:
             return None
@@ -74,7 +74,7 @@ def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
     return profiles.store_ca_certificate(found, authority)
 
 
-async def _fetch_authority(address: str, *, is_needed: bool) -> str | None:
+async def _fetch_ca_certificate(address: str, *, is_needed: bool) -> str | None:
     """Fetch the CA certificate of a server, unless the server is trusted without it."""
     if not is_needed and await is_trusted(Connection(address)):
         return None

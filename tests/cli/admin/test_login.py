@@ -58,7 +58,7 @@ def test_login_trusts_the_same_certificate_authorities_as_other_commands(
 ) -> None:
     file = Authority(tmp_path, "ours").file
     monkeypatch.setenv("AEORSYNC_CLUSTER_CA", file.name)
-    monkeypatch.setattr(trusting, "_fetch_authority", AsyncMock(return_value=None))
+    monkeypatch.setattr(trusting, "_fetch_ca_certificate", AsyncMock(return_value=None))
     aeorsync("login", "https://b.example:1", give=b"second")
     monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
     assert target(None, None).cluster_ca == file
