@@ -111,9 +111,9 @@ def login(
         reject_incompatible_flags(
             "an invitation code, which already authenticates the node,", others
         )
-        from aeorsync.cli.admin.trusting import parse_code, redeem  # noqa: PLC0415
+        from aeorsync.cli.admin.trusting import parse_code, redeem_code  # noqa: PLC0415
 
-        node = redeem(given.text, parse_code(secret)).node
+        node = redeem_code(given.text, parse_code(secret)).node
     else:
         node = _target_from_api_key(values.parse_url(given), secret, cluster_ca, fingerprint)
     version = _verify_login(node)

@@ -120,7 +120,7 @@ def parse_code(text: str) -> Code:
         raise CommandError(error.message, Exit.USAGE) from error
 
 
-def redeem(address: str, code: Code) -> RedeemedCode:
+def redeem_code(address: str, code: Code) -> RedeemedCode:
     """Exchange an invitation code for a login, and determine which CA to trust.
 
     ``address`` is a URL or a host. For a host, HTTPS is tried first.

@@ -73,7 +73,7 @@ def accept(
     The command installs a background service and succeeds once that service has synced the folder.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
-    from aeorsync.cli.admin.trusting import UNENCRYPTED_WARNING, parse_code, redeem  # noqa: PLC0415
+    from aeorsync.cli.admin.trusting import UNENCRYPTED_WARNING, parse_code, redeem_code  # noqa: PLC0415
     from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
         configured_folders,
         require_valid_location,
@@ -94,7 +94,7 @@ def accept(
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)
-    arrival = redeem(address, given)
+    arrival = redeem_code(address, given)
     node, welcome = arrival.node, arrival.welcome
     path = parse(welcome.path)
     if local is None:
