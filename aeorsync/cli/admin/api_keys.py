@@ -18,7 +18,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
-from aeorsync.cli.admin.users import user_id
+from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import RequestOptions, Commands
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
@@ -114,7 +114,7 @@ def create(
     if days is not None:
         body["expires_in_days"] = days
     if user is not None:
-        body["user_id"] = user_id(node, user)
+        body["user_id"] = find_user_id(node, user)
     created = caller.request("POST", "/auth/keys", body)
     caller.show(created, _render_created_key)
     for text in created.get("warnings", ()):

@@ -128,7 +128,7 @@ def change(
     body.update({} if enable is None else {"is_active": enable})
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
-    reply = caller.request("PATCH", f"/system/users/{user_id(node, user)}", body)
+    reply = caller.request("PATCH", f"/system/users/{find_user_id(node, user)}", body)
     caller.show(reply, lambda response: [_table([response])])
     warn_of_unmatched_denials(node, api_rules)
     if enable is False or api_rules:
@@ -141,14 +141,14 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
 
     To suspend a user instead, use aeorsync users set --disable.
     """
-    found = user_id(caller.node, user)
+    found = find_user_id(caller.node, user)
     confirm(f"Delete the user {user} and permanently revoke all their keys?", is_agreed=yes)
     reply = caller.request("DELETE", f"/system/users/{found}")
     caller.show(reply, lambda _: [Text(f"deleted user {user} and revoked all their keys")])
     warn_of_disconnected_peers(caller.node)
 
 
-def user_id(node: Target, name: str) -> str:
+def find_user_id(node: Target, name: str) -> str:
     """Return the id of the user with this name or id."""
     users = send_request(node, "GET", "/auth/keys/users")["items"]
     for field in ("user_id", "username"):

@@ -113,9 +113,9 @@ def invite(
         if path is not None:
             target, body["path"] = _folder(path, caller, has_service=not no_service, may_merge=yes)
         if user is not None:
-            from aeorsync.cli.admin.users import user_id  # noqa: PLC0415
+            from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
 
-            body["user_id"] = user_id(target, user)
+            body["user_id"] = find_user_id(target, user)
         made = _create_invitation(target, body)
         if caller.as_json:
             say_json(made)
