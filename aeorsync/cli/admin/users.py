@@ -92,7 +92,7 @@ def add(
         except CommandError as error:
             text = f"user {name} was created, but without a key: {error.message}. To create one:"
             raise CommandError(
-                f"{text} {_key_command(caller.node, name)}", error.exit_code
+                f"{text} {_create_key_command(caller.node, name)}", error.exit_code
             ) from error
     caller.show(reply, lambda response: _draw_added(response, caller.node))
     warn_of_unmatched_denials(caller.node, rules.to_api_rules())
@@ -173,7 +173,7 @@ def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) ->
     return fields
 
 
-def _key_command(node: Target, user: str) -> str:
+def _create_key_command(node: Target, user: str) -> str:
     return node_command(node, "keys", "create", "LABEL", "--user", user)
 
 
@@ -184,7 +184,7 @@ def _draw_added(reply: JsonResponse, node: Target) -> list[RenderableType]:
         if not reply["rules"]:
             text = "nothing is granted yet: keys without rules of their own can do nothing"
             parts.append(Text(text, "yellow"))
-        text = f"create a key: {_key_command(node, reply['username'])}"
+        text = f"create a key: {_create_key_command(node, reply['username'])}"
         return [*parts, Text(text, "dim")]
     if not reply["rules"]:
         grant = node_command(node, "users", "set", reply["username"], "--write", "PATH")
