@@ -94,7 +94,7 @@ def add(
             raise CommandError(
                 f"{text} {_create_key_command(caller.node, name)}", error.exit_code
             ) from error
-    caller.show(reply, lambda response: _draw_added(response, caller.node))
+    caller.show(reply, lambda response: _render_added_user(response, caller.node))
     warn_of_unmatched_denials(caller.node, rules.to_api_rules())
 
 
@@ -177,7 +177,7 @@ def _create_key_command(node: Target, user: str) -> str:
     return node_command(node, "keys", "create", "LABEL", "--user", user)
 
 
-def _draw_added(reply: JsonResponse, node: Target) -> list[RenderableType]:
+def _render_added_user(reply: JsonResponse, node: Target) -> list[RenderableType]:
     parts: list[RenderableType] = [_table([reply])]
     key = reply.get("key")
     if key is None:
