@@ -64,7 +64,7 @@ def list_users(*, caller: RequestOptions) -> None:
     )
     caller.show(
         caller.request("GET", "/system/users"),
-        lambda response: [_table(response["items"]) if response["items"] else none],
+        lambda response: [_users_table(response["items"]) if response["items"] else none],
     )
 
 
@@ -129,7 +129,7 @@ def change(
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     reply = caller.request("PATCH", f"/system/users/{find_user_id(node, user)}", body)
-    caller.show(reply, lambda response: [_table([response])])
+    caller.show(reply, lambda response: [_users_table([response])])
     warn_of_unmatched_denials(node, api_rules)
     if enable is False or api_rules:
         warn_of_disconnected_peers(node)
@@ -178,7 +178,7 @@ def _create_key_command(node: Target, user: str) -> str:
 
 
 def _render_added_user(reply: JsonResponse, node: Target) -> list[RenderableType]:
-    parts: list[RenderableType] = [_table([reply])]
+    parts: list[RenderableType] = [_users_table([reply])]
     key = reply.get("key")
     if key is None:
         if not reply["rules"]:
@@ -192,7 +192,7 @@ def _render_added_user(reply: JsonResponse, node: Target) -> list[RenderableType
     return [*parts, Text(str(key["key"]), "bold"), Text("shown only once: keep it safe")]
 
 
-def _table(users: list[dict[str, Any]]) -> Table:
+def _users_table(users: list[dict[str, Any]]) -> Table:
     rows = table("USER", "STATE", "MAY", whole={"USER"})
     for one in users:
         name = Text(str(one["username"]), "bold")
