@@ -45,7 +45,7 @@ aeorsync cluster peer set-role nas readonly
 
 For filters, directions and bandwidth limits, see aeorsync peers.
 """
-_ROLES: Final = {"full": False, "readonly": True}
+_REPLICA_ONLY_BY_ROLE: Final = {"full": False, "readonly": True}
 commands = Commands()
 JoinTokenOption = Annotated[
     str | None,
@@ -232,11 +232,11 @@ def add(
     caller: RequestOptions,
 ) -> None:
     """Connect a node to another node, like aeorsync peers add."""
-    if role is not None and role not in _ROLES:
+    if role is not None and role not in _REPLICA_ONLY_BY_ROLE:
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     reply = peers.add_peer(caller, address, terms)
     if role is not None:
-        caller.request("PATCH", f"{MEMBERS_ROUTE}/{reply['node_id']}", {"replica_only": _ROLES[role]})
+        caller.request("PATCH", f"{MEMBERS_ROUTE}/{reply['node_id']}", {"replica_only": _REPLICA_ONLY_BY_ROLE[role]})
     caller.show(reply, lambda one: [peers_table([one])])
 
 
@@ -248,14 +248,14 @@ def set_role(
     caller: RequestOptions,
 ) -> None:
     """Set whether a node's changes are replicated, or it is a read-only replica."""
-    if role not in _ROLES:
+    if role not in _REPLICA_ONLY_BY_ROLE:
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     member = find_node(caller.node, name, MEMBERS_ROUTE)
-    body = {"replica_only": _ROLES[role]}
+    body = {"replica_only": _REPLICA_ONLY_BY_ROLE[role]}
     reply = caller.request("PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body)
-    effect = "only receives changes" if _ROLES[role] else "sends and receives changes"
+    effect = "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
     lines = [Text(f"{printable(name)} {effect}")]
-    if _ROLES[role]:
+    if _REPLICA_ONLY_BY_ROLE[role]:
         text = "Client writes to that node are not replicated. To reject them, start it with"
         lines.append(Text(f"{text} --reject-local-writes on", "dim"))
     caller.show(reply, lambda _: lines)
