@@ -57,7 +57,7 @@ JoinTokenOption = Annotated[
     ),
 ]
 
-_DEADLINE_S: Final = 90.0
+_JOIN_TIMEOUT_S: Final = 90.0
 _PAUSE_S: Final = 0.3
 _TRIES: Final = 200
 
@@ -352,7 +352,7 @@ def _join_cluster(
     """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
-        reply = send_request(node, "POST", "/sync/joining", body, deadline_s=_DEADLINE_S)
+        reply = send_request(node, "POST", "/sync/joining", body, deadline_s=_JOIN_TIMEOUT_S)
     except CommandError as error:
         cause = error.__cause__
         details = cause.details if isinstance(cause, AeorError) else {}
