@@ -58,7 +58,7 @@ JoinTokenOption = Annotated[
 ]
 
 _JOIN_TIMEOUT_S: Final = 90.0
-_PAUSE_S: Final = 0.3
+_READY_POLL_INTERVAL_S: Final = 0.3
 _TRIES: Final = 200
 
 LEAVING: Final = "/sync/leaving"
@@ -382,7 +382,7 @@ def _await_ready(node: Target) -> None:
             try:
                 await client.call("GET", "/system/ready")
             except UnavailableError:
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.sleep(_READY_POLL_INTERVAL_S)
             else:
                 return
 
