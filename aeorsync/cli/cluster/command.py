@@ -59,7 +59,7 @@ JoinTokenOption = Annotated[
 
 _JOIN_TIMEOUT_S: Final = 90.0
 _READY_POLL_INTERVAL_S: Final = 0.3
-_TRIES: Final = 200
+_MAX_READY_POLLS: Final = 200
 
 LEAVING: Final = "/sync/leaving"
 _POLL_INTERVAL_S: Final = 1.0
@@ -378,7 +378,7 @@ def _await_ready(node: Target) -> None:
     """Wait until a restarting node is ready, so that the next command can reach it."""
 
     async def wait(client: "BaseClient") -> None:
-        for _ in range(_TRIES):
+        for _ in range(_MAX_READY_POLLS):
             try:
                 await client.call("GET", "/system/ready")
             except UnavailableError:
