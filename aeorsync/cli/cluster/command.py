@@ -61,7 +61,7 @@ _JOIN_TIMEOUT_S: Final = 90.0
 _READY_POLL_INTERVAL_S: Final = 0.3
 _MAX_READY_POLLS: Final = 200
 
-LEAVING: Final = "/sync/leaving"
+LEAVING_ROUTE: Final = "/sync/leaving"
 _POLL_INTERVAL_S: Final = 1.0
 _LONG_S: Final = 120.0
 
@@ -200,7 +200,7 @@ def leave(
                 "--stay and --remove cannot be combined; nothing was changed", Exit.USAGE
             )
         text = "this node stays in the cluster and accepts changes again"
-        caller.show(caller.request("DELETE", LEAVING), lambda _: [Text(text)])
+        caller.show(caller.request("DELETE", LEAVING_ROUTE), lambda _: [Text(text)])
         return
     orphans = _orphans_of(node, caller.request("GET", "/sync/status")["node_id"])
     if remove:
@@ -414,12 +414,12 @@ def _orphans_of(node: Target, node_id: int) -> str:
 
 def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
-    state = send_request(node, "PUT", LEAVING)
+    state = send_request(node, "PUT", LEAVING_ROUTE)
     try:
         with console(err=True).status(describe_leaving(state)) as shown:
             while not state["done"]:
                 asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
-                state = send_request(node, "GET", LEAVING)
+                state = send_request(node, "GET", LEAVING_ROUTE)
                 if not state["leaving"]:
                     raise CommandError("leaving was canceled by someone else; this node stays")
                 shown.update(describe_leaving(state))
@@ -431,7 +431,7 @@ def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
     node_id = send_request(node, "GET", "/sync/status")["node_id"]
     if removes and not state["removed"] and not state["deleted"]:
         send_request(node, "DELETE", f"{MEMBERS_ROUTE}/{node_id}")
-        state = send_request(node, "GET", LEAVING)
+        state = send_request(node, "GET", LEAVING_ROUTE)
     print_response({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:
         raise CommandError(
