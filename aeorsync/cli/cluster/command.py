@@ -63,7 +63,7 @@ _MAX_READY_POLLS: Final = 200
 
 LEAVING_ROUTE: Final = "/sync/leaving"
 _POLL_INTERVAL_S: Final = 1.0
-_LONG_S: Final = 120.0
+_ORPHANS_TIMEOUT_S: Final = 120.0
 
 
 @commands.group("cluster", EPILOG)
@@ -404,7 +404,7 @@ def _key_for(url: str, secret: str | None) -> str | None:
 def _orphans_of(node: Target, node_id: int) -> str:
     """Describe the data that a node would leave behind, one sentence per line."""
     try:
-        reply = send_request(node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_LONG_S)
+        reply = send_request(node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_ORPHANS_TIMEOUT_S)
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
