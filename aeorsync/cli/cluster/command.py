@@ -151,7 +151,7 @@ def info(*, caller: RequestOptions) -> None:
         "cluster": status.get("cluster"),
         "version": status["version"],
     }
-    caller.show(details, _draw_identity)
+    caller.show(details, _render_node_info)
 
 
 @cluster.command("remove")
@@ -293,7 +293,7 @@ def push_config(
     caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
 
 
-def _draw_identity(details: JsonResponse) -> list[RenderableType]:
+def _render_node_info(details: JsonResponse) -> list[RenderableType]:
     rows = [
         ("node", f"{details['name'] or ''} {details['node_id']}".strip()),
         ("address", details["address"]),
