@@ -128,7 +128,7 @@ def join(
             )
         info(caller=caller)
         return
-    url = _url(address, node)
+    url = _other_node_url(address, node)
     if url == node.url:
         raise CommandError(
             f"{url} cannot join itself; select the node that should join {url} with --url or "
@@ -275,7 +275,7 @@ def push_config(
     These sync automatically within a cluster, so each node needs this only once.
     """
     node = caller.node
-    url = _url(address, node)
+    url = _other_node_url(address, node)
     other = Target(url, _key_for(url, join_token), target(url, None).cluster_ca)
     ours, theirs = (
         send_request(node, "GET", "/sync/status"),
@@ -326,7 +326,7 @@ peer.command(
 push.command("records", help="Push changes to peers now, like aeorsync peers push.")(peers.push)
 
 
-def _url(address: str, node: Target) -> str:
+def _other_node_url(address: str, node: Target) -> str:
     """Return the URL of another node. A bare ``host:port`` gets the scheme of ``node``."""
     return values.parse_url(
         values.RawValue(expand_address(address, node.url.partition(":")[0]), "ADDRESS")
