@@ -137,7 +137,7 @@ def join(
         )
     known = expected_fingerprint(fingerprint) or Profiles.find().ca_fingerprint_of(url)
     reply = _join_cluster(node, url, _key_for(url, join_token), known, is_merging=merge)
-    caller.show(reply, lambda reply: _draw_joined(reply, node.url, url))
+    caller.show(reply, lambda reply: _render_join_result(reply, node.url, url))
 
 
 @cluster.command("info")
@@ -290,7 +290,7 @@ def push_config(
     reply = _join_cluster(
         other, ours.get("address") or node.url, node.key, known, is_merging=False
     )
-    caller.show(reply, lambda reply: _draw_joined(reply, url, node.url))
+    caller.show(reply, lambda reply: _render_join_result(reply, url, node.url))
 
 
 def _render_node_info(details: JsonResponse) -> list[RenderableType]:
@@ -333,7 +333,7 @@ def _other_node_url(address: str, node: Target) -> str:
     )
 
 
-def _draw_joined(reply: JsonResponse, requested: str, other: str) -> list[RenderableType]:
+def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list[RenderableType]:
     """Render who joined whom: of two nodes, one that is alone joins the other."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
