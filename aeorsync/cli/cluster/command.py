@@ -136,7 +136,7 @@ def join(
             Exit.USAGE,
         )
     known = expected_fingerprint(fingerprint) or Profiles.find().ca_fingerprint_of(url)
-    reply = _join_cluster(node, url, _key_for(url, join_token), known, is_merging=merge)
+    reply = _join_cluster(node, url, _root_key_for(url, join_token), known, is_merging=merge)
     caller.show(reply, lambda reply: _render_join_result(reply, node.url, url))
 
 
@@ -276,7 +276,7 @@ def push_config(
     """
     node = caller.node
     url = _other_node_url(address, node)
-    other = Target(url, _key_for(url, join_token), target(url, None).cluster_ca)
+    other = Target(url, _root_key_for(url, join_token), target(url, None).cluster_ca)
     ours, theirs = (
         send_request(node, "GET", "/sync/status"),
         send_request(other, "GET", "/sync/status"),
@@ -389,7 +389,7 @@ def _await_ready(node: Target) -> None:
     run_with_client(node, wait)
 
 
-def _key_for(url: str, secret: str | None) -> str | None:
+def _root_key_for(url: str, secret: str | None) -> str | None:
     """Return the root key for a server: as given, stored or typed."""
     key = secret or join_key(url)
     if key is None and sys.stdin.isatty():
