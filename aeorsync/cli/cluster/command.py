@@ -163,7 +163,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     node = caller.node
     member = find_node(node, name, MEMBERS_ROUTE)
     called = printable(name)
-    orphans = _orphans_of(node, member["node_id"])
+    orphans = _describe_orphaned_data(node, member["node_id"])
     text = (
         f"Remove {called} permanently? Data that exists only on that node stays there, "
         "including deleted files and old versions. If it is running, let it leave first: "
@@ -202,7 +202,7 @@ def leave(
         text = "this node stays in the cluster and accepts changes again"
         caller.show(caller.request("DELETE", LEAVING_ROUTE), lambda _: [Text(text)])
         return
-    orphans = _orphans_of(node, caller.request("GET", "/sync/status")["node_id"])
+    orphans = _describe_orphaned_data(node, caller.request("GET", "/sync/status")["node_id"])
     if remove:
         text = "Remove this node permanently when done? It can only rejoin as a new node."
         _confirm_orphans(orphans, text, is_agreed=yes)
@@ -401,7 +401,7 @@ def _root_key_for(url: str, secret: str | None) -> str | None:
     return key.strip()
 
 
-def _orphans_of(node: Target, node_id: int) -> str:
+def _describe_orphaned_data(node: Target, node_id: int) -> str:
     """Describe the data that a node would leave behind, one sentence per line."""
     try:
         reply = send_request(node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_ORPHANS_TIMEOUT_S)
