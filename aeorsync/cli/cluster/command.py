@@ -169,7 +169,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         "including deleted files and old versions. If it is running, let it leave first: "
         "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
-    _confirm_orphans(orphans, text, is_agreed=yes)
+    _confirm_orphaned_data(orphans, text, is_agreed=yes)
     reply = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
     caller.show(reply, lambda _: [Text(f"{called} is removed from the cluster")])
     warn_of_disconnected_peers(node, besides=member["node_id"])
@@ -205,14 +205,14 @@ def leave(
     orphans = _describe_orphaned_data(node, caller.request("GET", "/sync/status")["node_id"])
     if remove:
         text = "Remove this node permanently when done? It can only rejoin as a new node."
-        _confirm_orphans(orphans, text, is_agreed=yes)
+        _confirm_orphaned_data(orphans, text, is_agreed=yes)
     elif orphans:
         # Scripts continue without confirmation, because leaving can be canceled.
-        _confirm_orphans(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
+        _confirm_orphaned_data(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
     _leave(node, removes=remove, as_json=caller.as_json)
 
 
-def _confirm_orphans(orphans: str, question: str, *, is_agreed: bool) -> None:
+def _confirm_orphaned_data(orphans: str, question: str, *, is_agreed: bool) -> None:
     """List what a node leaves behind and ask to confirm. Also listed with ``--yes``."""
     if orphans and is_agreed:
         typer.echo(orphans, err=True)
