@@ -209,7 +209,7 @@ def leave(
     elif orphans:
         # Scripts continue without confirmation, because leaving can be canceled.
         _confirm_orphaned_data(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
-    _leave(node, removes=remove, as_json=caller.as_json)
+    _leave_and_wait(node, removes=remove, as_json=caller.as_json)
 
 
 def _confirm_orphaned_data(orphans: str, question: str, *, is_agreed: bool) -> None:
@@ -412,7 +412,7 @@ def _describe_orphaned_data(node: Target, node_id: int) -> str:
     return "\n".join(map(printable, reply["lines"]))
 
 
-def _leave(node: Target, *, removes: bool, as_json: bool) -> None:
+def _leave_and_wait(node: Target, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
     state = send_request(node, "PUT", LEAVING_ROUTE)
     try:
