@@ -432,7 +432,7 @@ def _leave_and_wait(node: Target, *, removes: bool, as_json: bool) -> None:
     if removes and not state["removed"] and not state["deleted"]:
         send_request(node, "DELETE", f"{MEMBERS_ROUTE}/{node_id}")
         state = send_request(node, "GET", LEAVING_ROUTE)
-    print_response({"node_id": node_id, **state}, lambda it: _draw_left(node, it), as_json=as_json)
+    print_response({"node_id": node_id, **state}, lambda it: _render_leave_result(node, it), as_json=as_json)
     if state["deleted"] and not state["removed"]:
         raise CommandError(
             "the history is not handed over, so this node was not removed. The other nodes "
@@ -442,7 +442,7 @@ def _leave_and_wait(node: Target, *, removes: bool, as_json: bool) -> None:
         )
 
 
-def _draw_left(node: Target, state: JsonResponse) -> list[Text]:
+def _render_leave_result(node: Target, state: JsonResponse) -> list[Text]:
     if state["deleted"]:
         return [Text(printable(describe_leaving(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]
