@@ -15,7 +15,7 @@ from aeorsync.config.settings import Target
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
-Placed: TypeAlias = dict[int, JsonResponse]
+PlacementByNode: TypeAlias = dict[int, JsonResponse]
 """Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
 THIS: Final = "this node"
 COLOURS: Final = {
@@ -92,9 +92,9 @@ def find_folders_without_writers(members: list[JsonResponse], policies: list[Jso
     ]
 
 
-def _placement_by_node(node: Target, placement: JsonResponse) -> Placed:
+def _placement_by_node(node: Target, placement: JsonResponse) -> PlacementByNode:
     """Return each node's share of, and pending work for, partially replicated folders."""
-    found: Placed = {}
+    found: PlacementByNode = {}
     for rule in placement["items"]:
         if rule["copies"] == "all" and not rule["zones"]:
             continue
@@ -107,7 +107,7 @@ def _placement_by_node(node: Target, placement: JsonResponse) -> Placed:
     return found
 
 
-def nodes(status: JsonResponse, members: list[JsonResponse], placement: Placed | None = None) -> list[JsonResponse]:
+def nodes(status: JsonResponse, members: list[JsonResponse], placement: PlacementByNode | None = None) -> list[JsonResponse]:
     """Return all nodes: this node first, then its peers, then the other members."""
     connections = {peer["node_id"]: peer for peer in status["peers"]}
     known = {one["node_id"]: one for one in members if not one["removed_at"]}
