@@ -17,10 +17,10 @@ from aeorsync.runtime.redact import printable
 
 PlacementByNode: TypeAlias = dict[int, JsonResponse]
 """Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
-THIS: Final = "this node"
+THIS_NODE: Final = "this node"
 COLOURS: Final = {
     "active": "green",
-    THIS: "green",
+    THIS_NODE: "green",
     "connecting": "yellow",
     "suspected": "yellow",
     "leaving": "yellow",
@@ -33,7 +33,7 @@ _ROLES: Final = {
     "reject_local_writes": "rejects writes",
 }
 _STATES: Final = {"honeymoon": "connecting", "disconnected": "away"}
-_THERE: Final = {THIS, "active", "connecting"}
+_THERE: Final = {THIS_NODE, "active", "connecting"}
 _MOST_SHARES: Final = 3
 _MANY: Final = 3
 """The cluster size from which users expect a quorum to be available."""
@@ -114,7 +114,7 @@ def nodes(status: JsonResponse, members: list[JsonResponse], placement: Placemen
     member_ids = {*known, status["node_id"]}
     own = {"label": None, "address": status.get("address")}
     own |= known.pop(status["node_id"], {}) | {"name": status.get("name")}
-    found = [_node(own | {"node_id": status["node_id"]}, None, THIS)]
+    found = [_node(own | {"node_id": status["node_id"]}, None, THIS_NODE)]
     found += [_node(known.pop(at, {}) | peer, peer) for at, peer in connections.items()]
     found += [_node(one, None) for one in known.values()]
     # An address that never responded is listed, but has no vote.
@@ -244,7 +244,7 @@ def _name(folder: str) -> str:
 
 
 def _title(reply: JsonResponse) -> str:
-    is_in_step = all(node["presence"] in {THIS, "active"} for node in reply["nodes"])
+    is_in_step = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
     is_in_step &= not any(
         lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
     )

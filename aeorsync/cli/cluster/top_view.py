@@ -19,7 +19,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
-from aeorsync.cli.cluster.overview import COLOURS, THIS, display_name, lag, name_cell, nodes, role
+from aeorsync.cli.cluster.overview import COLOURS, THIS_NODE, display_name, lag, name_cell, nodes, role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
@@ -253,7 +253,7 @@ class ClusterView(App[None]):
         self._draw_note()
 
     def _draw_title(self) -> None:
-        all_online = all(str(row.cells[1]) in {THIS, "active"} for row in self._rows)
+        all_online = all(str(row.cells[1]) in {THIS_NODE, "active"} for row in self._rows)
         state = ", all online" if all_online and len(self._rows) > 1 else ""
         parts = [f"{count(len(self._rows), 'node')}{state}"]
         if self._conflicts:
@@ -366,7 +366,7 @@ class ClusterView(App[None]):
     def action_remove(self) -> None:
         """Permanently remove the selected node from the cluster, after confirmation."""
         row = self._selected_row()
-        if row is None or str(row.cells[1]) == THIS:
+        if row is None or str(row.cells[1]) == THIS_NODE:
             self.notify("Select another node: this is the one you are connected to.", markup=False)
             return
         member = f"/sync/members/{row.node_id}"
