@@ -18,7 +18,7 @@ from aeorsync.runtime.redact import printable
 PlacementByNode: TypeAlias = dict[int, JsonResponse]
 """Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
 THIS_NODE: Final = "this node"
-COLOURS: Final = {
+PRESENCE_COLORS: Final = {
     "active": "green",
     THIS_NODE: "green",
     "connecting": "yellow",
@@ -156,7 +156,7 @@ def render_overview(reply: JsonResponse, target: Target | None = None) -> list[R
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
         "NODE": [name_cell(display_name(node)) for node in found],
-        "PRESENCE": [Text(node["presence"], COLOURS.get(node["presence"], "")) for node in found],
+        "PRESENCE": [Text(node["presence"], PRESENCE_COLORS.get(node["presence"], "")) for node in found],
         "LAG": [lag(node) for node in found],
         "ROLE": [role(node) for node in found],
         "KEEPS": [format_stored_share(node) for node in found],

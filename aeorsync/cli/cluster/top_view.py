@@ -19,7 +19,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
-from aeorsync.cli.cluster.overview import COLOURS, THIS_NODE, display_name, lag, name_cell, nodes, role
+from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, lag, name_cell, nodes, role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
@@ -63,7 +63,7 @@ class Row:
         limits = [*filter(None, [role(node)]), *(describe_peer_settings(link) if link else [])]
         self.cells = (
             name_cell(self.name),
-            Text(presence, COLOURS.get(presence, "")),
+            Text(presence, PRESENCE_COLORS.get(presence, "")),
             Text(lag(node)),
             Text(_speed(link)),
             Text(printable("; ".join(limits)) if limits else "everything" if link else ""),
