@@ -27,7 +27,7 @@ PRESENCE_COLORS: Final = {
     "failed": "red",
     "away": "red",
 }
-_ROLES: Final = {
+_ROLE_LABELS: Final = {
     "is_leaving": "leaving",
     "replica_only": "read-only copy",
     "reject_local_writes": "rejects writes",
@@ -200,7 +200,7 @@ def lag(node: JsonResponse) -> str:
 
 def role(node: JsonResponse) -> str:
     """Format a node's role restrictions. Empty if it has none."""
-    return ", ".join(text for word, text in _ROLES.items() if node[word])
+    return ", ".join(text for word, text in _ROLE_LABELS.items() if node[word])
 
 
 def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
