@@ -32,7 +32,7 @@ _ROLE_LABELS: Final = {
     "replica_only": "read-only copy",
     "reject_local_writes": "rejects writes",
 }
-_STATES: Final = {"honeymoon": "connecting", "disconnected": "away"}
+_PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _THERE: Final = {THIS_NODE, "active", "connecting"}
 _MOST_SHARES: Final = 3
 _MANY: Final = 3
@@ -148,7 +148,7 @@ def _presence(member: JsonResponse, connection: JsonResponse | None) -> str:
         return "paused"
     state, reported = str(connection["state"]), str(connection.get("presence") or "active")
     # The presence of a newly connected peer is not known yet.
-    return reported if reported != "active" and state != "honeymoon" else _STATES.get(state, state)
+    return reported if reported != "active" and state != "honeymoon" else _PRESENCE_BY_STATE.get(state, state)
 
 
 def render_overview(reply: JsonResponse, target: Target | None = None) -> list[RenderableType]:
