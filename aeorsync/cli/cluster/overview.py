@@ -33,7 +33,7 @@ _ROLE_LABELS: Final = {
     "reject_local_writes": "rejects writes",
 }
 _PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
-_THERE: Final = {THIS_NODE, "active", "connecting"}
+_REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
 _MOST_SHARES: Final = 3
 _MANY: Final = 3
 """The cluster size from which users expect a quorum to be available."""
@@ -282,7 +282,7 @@ def _advice(reply: JsonResponse, target: Target | None) -> Iterator[str]:
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
-    voters, reachable = len(states), sum(state in _THERE for state in states)
+    voters, reachable = len(states), sum(state in _REACHABLE_STATES for state in states)
     needed, is_used = voters // 2 + 1, "quorum" in reply.get("consistency", ())
     if reachable < needed and (is_used or voters >= _MANY):
         yield (
