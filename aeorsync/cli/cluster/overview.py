@@ -34,7 +34,7 @@ _ROLE_LABELS: Final = {
 }
 _PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
-_MOST_SHARES: Final = 3
+_MAX_SHARES_SHOWN: Final = 3
 _MANY: Final = 3
 """The cluster size from which users expect a quorum to be available."""
 _WIDEST: Final = 32
@@ -235,8 +235,8 @@ def describe_leaving(state: JsonResponse) -> str:
 def format_stored_share(node: JsonResponse) -> str:
     """Format a node's share of partially replicated folders. Empty if it stores everything."""
     shares = [f"{share} % of {_name(folder)}" for folder, share in sorted(node["keeps"].items())]
-    more = len(shares) - _MOST_SHARES
-    return ", ".join([*shares[:_MOST_SHARES], *([f"{more} more"] if more > 0 else [])])
+    more = len(shares) - _MAX_SHARES_SHOWN
+    return ", ".join([*shares[:_MAX_SHARES_SHOWN], *([f"{more} more"] if more > 0 else [])])
 
 
 def _name(folder: str) -> str:
