@@ -35,7 +35,7 @@ _ROLE_LABELS: Final = {
 _PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
 _MAX_SHARES_SHOWN: Final = 3
-_MANY: Final = 3
+_MIN_QUORUM_CLUSTER_SIZE: Final = 3
 """The cluster size from which users expect a quorum to be available."""
 _WIDEST: Final = 32
 _BRIEF_MS: Final = 2_000
@@ -284,7 +284,7 @@ def _advice(reply: JsonResponse, target: Target | None) -> Iterator[str]:
     states = [node["presence"] for node in voting]
     voters, reachable = len(states), sum(state in _REACHABLE_STATES for state in states)
     needed, is_used = voters // 2 + 1, "quorum" in reply.get("consistency", ())
-    if reachable < needed and (is_used or voters >= _MANY):
+    if reachable < needed and (is_used or voters >= _MIN_QUORUM_CLUSTER_SIZE):
         yield (
             f"only {reachable} of {voters} nodes can be reached: requests that need a quorum "
             f"({needed}) are rejected"
