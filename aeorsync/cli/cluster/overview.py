@@ -37,7 +37,7 @@ _REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
 _MAX_SHARES_SHOWN: Final = 3
 _MIN_QUORUM_CLUSTER_SIZE: Final = 3
 """The cluster size from which users expect a quorum to be available."""
-_WIDEST: Final = 32
+_MAX_NAME_WIDTH: Final = 32
 _BRIEF_MS: Final = 2_000
 """A lag below this is shown as in sync."""
 _LONG_MS: Final = 86_400_000
@@ -188,7 +188,7 @@ def display_name(node: JsonResponse) -> str:
 def name_cell(name: str) -> Text:
     """Return a name for a table, cut so that the other columns have room."""
     cell = Text(name, "bold")
-    cell.truncate(_WIDEST, overflow="ellipsis")
+    cell.truncate(_MAX_NAME_WIDTH, overflow="ellipsis")
     return cell
 
 
