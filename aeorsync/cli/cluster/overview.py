@@ -38,7 +38,7 @@ _MAX_SHARES_SHOWN: Final = 3
 _MIN_QUORUM_CLUSTER_SIZE: Final = 3
 """The cluster size from which users expect a quorum to be available."""
 _MAX_NAME_WIDTH: Final = 32
-_BRIEF_MS: Final = 2_000
+_MIN_SHOWN_LAG_MS: Final = 2_000
 """A lag below this is shown as in sync."""
 _LONG_MS: Final = 86_400_000
 
@@ -195,7 +195,7 @@ def name_cell(name: str) -> Text:
 def lag(node: JsonResponse) -> str:
     """Format a node's lag behind the queried node. Empty if they are in sync."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
-    return "" if late_ms < _BRIEF_MS else format_duration(late_ms // 1000)
+    return "" if late_ms < _MIN_SHOWN_LAG_MS else format_duration(late_ms // 1000)
 
 
 def role(node: JsonResponse) -> str:
