@@ -40,7 +40,7 @@ _MIN_QUORUM_CLUSTER_SIZE: Final = 3
 _MAX_NAME_WIDTH: Final = 32
 _MIN_SHOWN_LAG_MS: Final = 2_000
 """A lag below this is shown as in sync."""
-_LONG_MS: Final = 86_400_000
+_LONG_OFFLINE_MS: Final = 86_400_000
 
 
 def fetch_overview(node: Target) -> JsonResponse:
@@ -277,7 +277,7 @@ def _advice(reply: JsonResponse, target: Target | None) -> Iterator[str]:
         shown = f"{found}+ conflicts" if reply["more_conflicts"] else count(found, "conflict")
         yield f"{shown} to resolve: {_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
-        if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_MS:
+        if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_OFFLINE_MS:
             command = _command(target, "cluster", "remove", str(node["node_id"]))
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
