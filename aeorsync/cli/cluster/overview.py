@@ -60,7 +60,7 @@ def fetch_overview(node: Target) -> JsonResponse:
         "node_id": status["node_id"],
         "name": status.get("name"),
         "cluster": status.get("cluster"),
-        "nodes": nodes(
+        "nodes": summarize_nodes(
             status, members, _placement_by_node(node, placement) if placement else None
         ),
         "placement": placement,
@@ -107,7 +107,7 @@ def _placement_by_node(node: Target, placement: JsonResponse) -> PlacementByNode
     return found
 
 
-def nodes(status: JsonResponse, members: list[JsonResponse], placement: PlacementByNode | None = None) -> list[JsonResponse]:
+def summarize_nodes(status: JsonResponse, members: list[JsonResponse], placement: PlacementByNode | None = None) -> list[JsonResponse]:
     """Return all nodes: this node first, then its peers, then the other members."""
     connections = {peer["node_id"]: peer for peer in status["peers"]}
     known = {one["node_id"]: one for one in members if not one["removed_at"]}

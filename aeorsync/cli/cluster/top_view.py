@@ -19,7 +19,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
-from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, lag, name_cell, nodes, role
+from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, lag, name_cell, summarize_nodes, role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
@@ -79,7 +79,7 @@ class Row:
 def rows(status: JsonResponse, members: list[JsonResponse]) -> list[Row]:
     """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
-    return [Row(node, links.get(node["node_id"])) for node in nodes(status, members)]
+    return [Row(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
 
 
 def _speed(link: dict[str, Any] | None) -> str:

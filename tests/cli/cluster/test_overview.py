@@ -32,7 +32,7 @@ def seen(
     facts = {"conflict_count": 0, "more_conflicts": False, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
-        *overview.render_overview({"nodes": overview.nodes(status, members, placed), **facts}),
+        *overview.render_overview({"nodes": overview.summarize_nodes(status, members, placed), **facts}),
         sep="\n",
     )
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())
@@ -68,7 +68,7 @@ def test_partial_replication_shows_the_share_of_each_node() -> None:
     status = {"node_id": 1, "name": "alpha", "address": None, "peers": [peer(2, name="beta")]}
     folders = {f"/{name}/**": 50 for name in "abcde"}
     placed = {1: {"keeps": {"/films/**": 67, "/**": 33}}, 2: {"keeps": folders}}
-    alpha, beta = overview.nodes(status, [member(1), member(2)], placed)
+    alpha, beta = overview.summarize_nodes(status, [member(1), member(2)], placed)
     assert overview.format_stored_share(alpha) == "33 % of /, 67 % of /films"
     assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c, 2 more"
     assert "KEEPS" not in seen([peer(2)], [member(1), member(2)])
@@ -164,7 +164,7 @@ def test_problems_wrap_between_words(
     status = {"node_id": 1, "name": "alpha", "address": None}
     status["peers"] = [peer(2, reason="no room on the disk of this node; " * 4)]
     facts = {"conflict_count": 0, "more_conflicts": False}
-    say(*overview.render_overview({"nodes": overview.nodes(status, [], None), **facts}))
+    say(*overview.render_overview({"nodes": overview.summarize_nodes(status, [], None), **facts}))
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert lines[-1].startswith(("no ", "room ", "on ", "the ", "disk ", "of ", "this ", "node"))
