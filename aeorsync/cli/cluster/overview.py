@@ -114,16 +114,16 @@ def summarize_nodes(status: JsonResponse, members: list[JsonResponse], placement
     member_ids = {*known, status["node_id"]}
     own = {"label": None, "address": status.get("address")}
     own |= known.pop(status["node_id"], {}) | {"name": status.get("name")}
-    found = [_node(own | {"node_id": status["node_id"]}, None, THIS_NODE)]
-    found += [_node(known.pop(at, {}) | peer, peer) for at, peer in connections.items()]
-    found += [_node(one, None) for one in known.values()]
+    found = [_summarize_node(own | {"node_id": status["node_id"]}, None, THIS_NODE)]
+    found += [_summarize_node(known.pop(at, {}) | peer, peer) for at, peer in connections.items()]
+    found += [_summarize_node(one, None) for one in known.values()]
     # An address that never responded is listed, but has no vote.
     found = [one | {"is_member": one["node_id"] in member_ids} for one in found]
     nothing: JsonResponse = {"keeps": {}, "moves": None, "leaving": None}
     return [one | nothing | (placement or {}).get(one["node_id"], {}) for one in found]
 
 
-def _node(member: JsonResponse, connection: JsonResponse | None, presence: str | None = None) -> JsonResponse:
+def _summarize_node(member: JsonResponse, connection: JsonResponse | None, presence: str | None = None) -> JsonResponse:
     """Return the displayed fields of one node."""
     behind = connection and connection.get("behind_since")
     return {
