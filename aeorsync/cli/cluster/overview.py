@@ -157,7 +157,7 @@ def render_overview(reply: JsonResponse, target: Target | None = None) -> list[R
     columns: dict[str, list[str | Text]] = {
         "NODE": [name_cell(display_name(node)) for node in found],
         "PRESENCE": [Text(node["presence"], PRESENCE_COLORS.get(node["presence"], "")) for node in found],
-        "LAG": [lag(node) for node in found],
+        "LAG": [format_lag(node) for node in found],
         "ROLE": [role(node) for node in found],
         "KEEPS": [format_stored_share(node) for node in found],
     }
@@ -192,7 +192,7 @@ def name_cell(name: str) -> Text:
     return cell
 
 
-def lag(node: JsonResponse) -> str:
+def format_lag(node: JsonResponse) -> str:
     """Format a node's lag behind the queried node. Empty if they are in sync."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
     return "" if late_ms < _MIN_SHOWN_LAG_MS else format_duration(late_ms // 1000)
@@ -246,7 +246,7 @@ def _name(folder: str) -> str:
 def _title(reply: JsonResponse) -> str:
     is_in_step = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
     is_in_step &= not any(
-        lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
+        format_lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
     )
     is_in_step &= not (reply.get("unwritten") or reply.get("lost_packs"))
     state = ", all in sync" if is_in_step and len(reply["nodes"]) > 1 else ""

@@ -19,7 +19,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
-from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, lag, name_cell, summarize_nodes, role
+from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, format_lag, name_cell, summarize_nodes, role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
@@ -64,7 +64,7 @@ class Row:
         self.cells = (
             name_cell(self.name),
             Text(presence, PRESENCE_COLORS.get(presence, "")),
-            Text(lag(node)),
+            Text(format_lag(node)),
             Text(_speed(link)),
             Text(printable("; ".join(limits)) if limits else "everything" if link else ""),
         )
