@@ -158,7 +158,7 @@ def render_overview(reply: JsonResponse, target: Target | None = None) -> list[R
         "NODE": [name_cell(display_name(node)) for node in found],
         "PRESENCE": [Text(node["presence"], PRESENCE_COLORS.get(node["presence"], "")) for node in found],
         "LAG": [format_lag(node) for node in found],
-        "ROLE": [role(node) for node in found],
+        "ROLE": [format_role(node) for node in found],
         "KEEPS": [format_stored_share(node) for node in found],
     }
     shown = {name: cells for name, cells in columns.items() if any(cells)}
@@ -198,7 +198,7 @@ def format_lag(node: JsonResponse) -> str:
     return "" if late_ms < _MIN_SHOWN_LAG_MS else format_duration(late_ms // 1000)
 
 
-def role(node: JsonResponse) -> str:
+def format_role(node: JsonResponse) -> str:
     """Format a node's role restrictions. Empty if it has none."""
     return ", ".join(text for word, text in _ROLE_LABELS.items() if node[word])
 

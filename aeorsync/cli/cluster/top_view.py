@@ -19,7 +19,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
-from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, format_lag, name_cell, summarize_nodes, role
+from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, format_lag, name_cell, summarize_nodes, format_role
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
@@ -60,7 +60,7 @@ class Row:
         self.name = printable(display_name(node))
         self.link = link
         presence = node["presence"]
-        limits = [*filter(None, [role(node)]), *(describe_peer_settings(link) if link else [])]
+        limits = [*filter(None, [format_role(node)]), *(describe_peer_settings(link) if link else [])]
         self.cells = (
             name_cell(self.name),
             Text(presence, PRESENCE_COLORS.get(presence, "")),
