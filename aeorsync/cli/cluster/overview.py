@@ -234,12 +234,12 @@ def describe_leaving(state: JsonResponse) -> str:
 
 def format_stored_share(node: JsonResponse) -> str:
     """Format a node's share of partially replicated folders. Empty if it stores everything."""
-    shares = [f"{share} % of {_name(folder)}" for folder, share in sorted(node["keeps"].items())]
+    shares = [f"{share} % of {_folder_from_glob(folder)}" for folder, share in sorted(node["keeps"].items())]
     more = len(shares) - _MAX_SHARES_SHOWN
     return ", ".join([*shares[:_MAX_SHARES_SHOWN], *([f"{more} more"] if more > 0 else [])])
 
 
-def _name(folder: str) -> str:
+def _folder_from_glob(folder: str) -> str:
     return folder.removesuffix("/**") or "/"
 
 
@@ -268,7 +268,7 @@ def _advice(reply: JsonResponse, target: Target | None) -> Iterator[str]:
         yield f"{display_name(reply['nodes'][0])}: {printable(text)}"
     for folder in reply.get("unwritten", ()):
         names = ", ".join(map(printable, folder["writers"]))
-        command = _command(target, "policies", "set", _name(folder["path"]), "--writers", "NODE")
+        command = _command(target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE")
         yield (
             f"{folder['path']}: nodes that joined later lack files that were last on {names}. "
             f"No other node may write there. Choose a node that has the files: {command}"
