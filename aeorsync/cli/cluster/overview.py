@@ -175,7 +175,7 @@ def render_overview(reply: JsonResponse, target: Target | None = None) -> list[R
         for node in found
         for text in _describe_pending_work(node)
     ]
-    notes += [Text(text, "yellow") for text in _advice(reply, target)]
+    notes += [Text(text, "yellow") for text in _describe_problems(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
     return [Text(_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
 
@@ -257,7 +257,7 @@ def _command(target: Target | None, *arguments: str) -> str:
     return node_command(target, *arguments) if target else shlex.join(("aeorsync", *arguments))
 
 
-def _advice(reply: JsonResponse, target: Target | None) -> Iterator[str]:
+def _describe_problems(reply: JsonResponse, target: Target | None) -> Iterator[str]:
     """Yield a message for each problem that needs attention."""
     if reply.get("shut_out"):
         yield reply["shut_out"]
