@@ -35,7 +35,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "MOVES", "EXCHANGES")
-_SIGNS: Final = {"pull": "from it", "push": "to it"}
+_DIRECTION_LABELS: Final = {"pull": "from it", "push": "to it"}
 _FIRST_GUESS_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
@@ -87,7 +87,7 @@ def _speed(link: dict[str, Any] | None) -> str:
     if not running:
         return ""
     took = SystemClock().now_ms() - running["started_at"]
-    where = _SIGNS.get(running["direction"], "")
+    where = _DIRECTION_LABELS.get(running["direction"], "")
     if took < _FIRST_GUESS_MS:
         return where
     return f"{decimal(running['bytes_done'] * 1000 // took)}/s {where}"
