@@ -36,7 +36,7 @@ from aeorsync.runtime.redact import printable
 
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "MOVES", "EXCHANGES")
 _DIRECTION_LABELS: Final = {"pull": "from it", "push": "to it"}
-_FIRST_GUESS_MS: Final = 1_000
+_MIN_SPEED_SAMPLE_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
 _MOVING: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
@@ -88,7 +88,7 @@ def _speed(link: dict[str, Any] | None) -> str:
         return ""
     took = SystemClock().now_ms() - running["started_at"]
     where = _DIRECTION_LABELS.get(running["direction"], "")
-    if took < _FIRST_GUESS_MS:
+    if took < _MIN_SPEED_SAMPLE_MS:
         return where
     return f"{decimal(running['bytes_done'] * 1000 // took)}/s {where}"
 
