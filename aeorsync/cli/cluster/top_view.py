@@ -39,7 +39,7 @@ _DIRECTION_LABELS: Final = {"pull": "from it", "push": "to it"}
 _MIN_SPEED_SAMPLE_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
-_MOVING: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
+_REFRESH_EVENTS: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
 _POLL_INTERVAL_S: Final = 3.0
 _WHILE_MOVING_S: Final = 1.0
 _GATHERED_S: Final = 0.25
@@ -279,7 +279,7 @@ class ClusterView(App[None]):
     # -- what happens ------------------------------------------------------------------------
 
     async def _listen_for_events(self) -> None:
-        kinds = {*_LOGGED_EVENTS, *_MOVING, CONNECTED, DISCONNECTED}
+        kinds = {*_LOGGED_EVENTS, *_REFRESH_EVENTS, CONNECTED, DISCONNECTED}
         pauses = Backoff()
         while True:
             with suppress(AeorError):
