@@ -41,7 +41,7 @@ _MIN_SPEED_SAMPLE_MS: Final = 1_000
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
 _REFRESH_EVENTS: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
 _POLL_INTERVAL_S: Final = 3.0
-_WHILE_MOVING_S: Final = 1.0
+_TRANSFER_POLL_INTERVAL_S: Final = 1.0
 _GATHERED_S: Final = 0.25
 """Events within this interval cause a single refresh."""
 _ON_NODES: Final = {"pause", "exchange", "conflicts", "console", "remove"}
@@ -216,7 +216,7 @@ class ClusterView(App[None]):
             await self._refresh_status()
             is_moving = any(row.link and row.link.get("progress") for row in self._rows)
             with suppress(TimeoutError):
-                pause = _WHILE_MOVING_S if is_moving else _POLL_INTERVAL_S
+                pause = _TRANSFER_POLL_INTERVAL_S if is_moving else _POLL_INTERVAL_S
                 await asyncio.wait_for(self._refresh_needed.wait(), pause)
             await asyncio.sleep(_GATHERED_S)
 
