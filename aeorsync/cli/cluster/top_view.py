@@ -42,7 +42,7 @@ _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_create
 _REFRESH_EVENTS: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
 _POLL_INTERVAL_S: Final = 3.0
 _TRANSFER_POLL_INTERVAL_S: Final = 1.0
-_GATHERED_S: Final = 0.25
+_REFRESH_DEBOUNCE_S: Final = 0.25
 """Events within this interval cause a single refresh."""
 _ON_NODES: Final = {"pause", "exchange", "conflicts", "console", "remove"}
 _ORPHANS_S: Final = 120.0
@@ -218,7 +218,7 @@ class ClusterView(App[None]):
             with suppress(TimeoutError):
                 pause = _TRANSFER_POLL_INTERVAL_S if is_moving else _POLL_INTERVAL_S
                 await asyncio.wait_for(self._refresh_needed.wait(), pause)
-            await asyncio.sleep(_GATHERED_S)
+            await asyncio.sleep(_REFRESH_DEBOUNCE_S)
 
     async def _refresh_status(self) -> None:
         try:
