@@ -44,7 +44,7 @@ _POLL_INTERVAL_S: Final = 3.0
 _TRANSFER_POLL_INTERVAL_S: Final = 1.0
 _REFRESH_DEBOUNCE_S: Final = 0.25
 """Events within this interval cause a single refresh."""
-_ON_NODES: Final = {"pause", "exchange", "conflicts", "console", "remove"}
+_NODE_ACTIONS: Final = {"pause", "exchange", "conflicts", "console", "remove"}
 _ORPHANS_S: Final = 120.0
 _PAST: Final = 20
 _MAX_LINES: Final = 500
@@ -206,7 +206,7 @@ class ClusterView(App[None]):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Enable the node actions only while the node table is visible."""
         del parameters
-        return action not in _ON_NODES or len(self.screen_stack) == 1
+        return action not in _NODE_ACTIONS or len(self.screen_stack) == 1
 
     # -- what is shown -----------------------------------------------------------------------
 
