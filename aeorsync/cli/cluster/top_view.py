@@ -45,7 +45,7 @@ _TRANSFER_POLL_INTERVAL_S: Final = 1.0
 _REFRESH_DEBOUNCE_S: Final = 0.25
 """Events within this interval cause a single refresh."""
 _NODE_ACTIONS: Final = {"pause", "exchange", "conflicts", "console", "remove"}
-_ORPHANS_S: Final = 120.0
+_ORPHANS_TIMEOUT_S: Final = 120.0
 _PAST: Final = 20
 _MAX_LINES: Final = 500
 _MAX_PATHS: Final = 20
@@ -382,7 +382,7 @@ class ClusterView(App[None]):
         async def ask_for_confirmation() -> str:
             orphans: list[str] = []
             with suppress(NotFoundError):  # older nodes do not have this route
-                reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_S)
+                reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_TIMEOUT_S)
                 orphans = [*map(printable, reply["lines"])]
             text = (
                 "Use this for a machine that is lost, sold or broken. Data that exists only "
