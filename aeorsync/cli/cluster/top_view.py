@@ -46,7 +46,7 @@ _REFRESH_DEBOUNCE_S: Final = 0.25
 """Events within this interval cause a single refresh."""
 _NODE_ACTIONS: Final = {"pause", "exchange", "conflicts", "console", "remove"}
 _ORPHANS_TIMEOUT_S: Final = 120.0
-_PAST: Final = 20
+_INITIAL_EVENT_COUNT: Final = 20
 _MAX_LINES: Final = 500
 _MAX_PATHS: Final = 20
 """Lines for one event; a commit may have thousands of paths."""
@@ -283,7 +283,7 @@ class ClusterView(App[None]):
         pauses = Backoff()
         while True:
             with suppress(AeorError):
-                async with aclosing(self._client.events(kinds, last=_PAST)) as events:
+                async with aclosing(self._client.events(kinds, last=_INITIAL_EVENT_COUNT)) as events:
                     async for event in events:
                         self._handle_event(event)
             await self._client.rest(pauses)
