@@ -52,7 +52,7 @@ _MAX_PATHS: Final = 20
 """Lines for one event; a commit may have thousands of paths."""
 
 
-class Row:
+class NodeRow:
     """A node's table row. ``note`` describes its problem or its current transfer."""
 
     def __init__(self, node: JsonResponse, link: dict[str, Any] | None) -> None:
@@ -76,10 +76,10 @@ class Row:
         return self.link is not None and not self.link.get("enabled", True)
 
 
-def rows(status: JsonResponse, members: list[JsonResponse]) -> list[Row]:
+def rows(status: JsonResponse, members: list[JsonResponse]) -> list[NodeRow]:
     """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
-    return [Row(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
+    return [NodeRow(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
 
 
 def _speed(link: dict[str, Any] | None) -> str:
@@ -178,7 +178,7 @@ class ClusterView(App[None]):
         self._node = node
         # The user is watching, so report an unresponsive node without retrying.
         self._client = AsyncClient(node.url, node.key, authorities=node.cluster_ca, patience_s=0)
-        self._rows: list[Row] = []
+        self._rows: list[NodeRow] = []
         self._error_text = ""
         self._conflicts = ""
         self._refresh_needed = asyncio.Event()
@@ -236,7 +236,7 @@ class ClusterView(App[None]):
             self._draw_node_table(rows(status, members["items"]))
         self._draw_title()
 
-    def _draw_node_table(self, found: list[Row]) -> None:
+    def _draw_node_table(self, found: list[NodeRow]) -> None:
         """Show the nodes; the cursor stays on its node."""
         table = self._table
         if [(row.node_id, row.cells) for row in found] != [
@@ -271,7 +271,7 @@ class ClusterView(App[None]):
         """Show the note for the node under the cursor."""
         self._draw_note()
 
-    def _selected_row(self) -> Row | None:
+    def _selected_row(self) -> NodeRow | None:
         """Return the node at the cursor."""
         at = self._table.cursor_row
         return self._rows[at] if 0 <= at < len(self._rows) else None
