@@ -76,7 +76,7 @@ class NodeRow:
         return self.link is not None and not self.link.get("enabled", True)
 
 
-def rows(status: JsonResponse, members: list[JsonResponse]) -> list[NodeRow]:
+def build_node_rows(status: JsonResponse, members: list[JsonResponse]) -> list[NodeRow]:
     """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
     return [NodeRow(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
@@ -233,7 +233,7 @@ class ClusterView(App[None]):
             number = len(found["items"])
             text = f"{number}+ conflicts" if found.get("more") else count(number, "conflict")
             self._conflicts = text if number else ""
-            self._draw_node_table(rows(status, members["items"]))
+            self._draw_node_table(build_node_rows(status, members["items"]))
         self._draw_title()
 
     def _draw_node_table(self, found: list[NodeRow]) -> None:
