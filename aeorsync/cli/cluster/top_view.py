@@ -65,7 +65,7 @@ class NodeRow:
             name_cell(self.name),
             Text(presence, PRESENCE_COLORS.get(presence, "")),
             Text(format_lag(node)),
-            Text(_speed(link)),
+            Text(_format_transfer_speed(link)),
             Text(printable("; ".join(limits)) if limits else "everything" if link else ""),
         )
         self.note = _progress(link) or ("" if self.is_paused else printable(node["reason"] or ""))
@@ -82,7 +82,7 @@ def build_node_rows(status: JsonResponse, members: list[JsonResponse]) -> list[N
     return [NodeRow(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
 
 
-def _speed(link: dict[str, Any] | None) -> str:
+def _format_transfer_speed(link: dict[str, Any] | None) -> str:
     running = link and link.get("progress")
     if not running:
         return ""
