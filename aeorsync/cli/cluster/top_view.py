@@ -68,7 +68,7 @@ class NodeRow:
             Text(_format_transfer_speed(link)),
             Text(printable("; ".join(limits)) if limits else "everything" if link else ""),
         )
-        self.note = _progress(link) or ("" if self.is_paused else printable(node["reason"] or ""))
+        self.note = _format_transfer_progress(link) or ("" if self.is_paused else printable(node["reason"] or ""))
 
     @property
     def is_paused(self) -> bool:
@@ -93,7 +93,7 @@ def _format_transfer_speed(link: dict[str, Any] | None) -> str:
     return f"{decimal(running['bytes_done'] * 1000 // took)}/s {where}"
 
 
-def _progress(link: dict[str, Any] | None) -> str:
+def _format_transfer_progress(link: dict[str, Any] | None) -> str:
     running = link and link.get("progress")
     if not running:
         return ""
