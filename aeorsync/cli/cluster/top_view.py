@@ -337,7 +337,7 @@ class ClusterView(App[None]):
             report = await self._client.trigger(
                 peer=peer, direction="push" if direction == "push" else "pull"
             )
-            return _outcome(report, direction, who)
+            return _describe_sync_outcome(report, direction, who)
 
         self.notify(f"{direction}: {who} ...", timeout=2, markup=False)
         self._run_in_background(exchange)
@@ -398,7 +398,7 @@ class ClusterView(App[None]):
         self._run_in_background(ask_for_confirmation)
 
 
-def _outcome(report: JsonResponse, direction: str, who: str) -> str:
+def _describe_sync_outcome(report: JsonResponse, direction: str, who: str) -> str:
     """Summarize the result of a pull or push."""
     problems: list[dict[str, Any]] = [one for one in report["results"] if not one["ok"]]
     if problems:
