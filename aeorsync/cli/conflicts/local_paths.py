@@ -42,7 +42,7 @@ def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 
 
-def version_shown(file: Path, versions: Iterable[ConflictVersion]) -> ConflictVersion | None:
+def version_in_local_file(file: Path, versions: Iterable[ConflictVersion]) -> ConflictVersion | None:
     """Return the version that a file of this machine shows; None if it shows none of them."""
     content = _content(file)
     for version in versions:

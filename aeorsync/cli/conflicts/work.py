@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 from msgspec.structs import astuple
 from rich.text import Text
 
-from aeorsync.cli.conflicts.local_paths import version_shown
+from aeorsync.cli.conflicts.local_paths import version_in_local_file
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.comparing import MAX_COMPARED, say_difference
 from aeorsync.cli.node_call import CommandError, error_text
@@ -354,7 +354,7 @@ def _shown_by(file: Path | None, conflict: Conflict) -> ConflictVersion:
     """Return the version that a file of this machine shows."""
     if file is None:
         raise CommandError(f"choose a version of {conflict.path} with --pick", Exit.USAGE)
-    version = version_shown(file, conflict.versions)
+    version = version_in_local_file(file, conflict.versions)
     if version is None:
         raise CommandError(
             f"{file} matches no version of {conflict.path}: it was changed or deleted since "

@@ -6,7 +6,7 @@ import blake3
 import pytest
 
 from aeorsync.cli.commands import ServerOptions
-from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, version_shown
+from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, version_in_local_file
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
@@ -67,12 +67,12 @@ def test_local_files_and_conflict_copies_map_to_their_server_path(
 def test_a_local_file_is_matched_to_a_version_by_its_content(docs: Path) -> None:
     versions = [DELETED, version("v-1", b"shown"), version("v-2", b"beside")]
     shown, copy = docs / "sub/a.txt", docs / "sub" / COPY
-    assert version_shown(shown, versions) == versions[1]
-    assert version_shown(copy, versions) == versions[2]
+    assert version_in_local_file(shown, versions) == versions[1]
+    assert version_in_local_file(copy, versions) == versions[2]
     copy.write_bytes(b"edited since")
-    assert version_shown(copy, versions) is None
+    assert version_in_local_file(copy, versions) is None
     copy.unlink()
-    assert version_shown(copy, versions) is None
+    assert version_in_local_file(copy, versions) is None
 
 
 def test_a_path_outside_synced_folders_is_not_found(docs: Path) -> None:
