@@ -128,7 +128,9 @@ def _date_from_word(word: str, today: date) -> date | None:
     """Return the date that a word names, or None if the word is not a date."""
     if word in _RELATIVE_DAYS:
         return today - timedelta(days=_RELATIVE_DAYS.index(word))
-    if (weekday := word.removeprefix("last ")) in _WEEKDAYS:  # the most recent such day before today
+    if (
+        weekday := word.removeprefix("last ")
+    ) in _WEEKDAYS:  # the most recent such day before today
         return today - timedelta(days=(today.weekday() - _WEEKDAYS.index(weekday) - 1) % 7 + 1)
     return date.fromisoformat(word) if _DATE.fullmatch(word) else None
 

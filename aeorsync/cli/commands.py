@@ -27,12 +27,12 @@ import typer
 from aeorsync.cli.node_call import (
     REQUEST_TIMEOUT_S,
     JsonOption,
+    JsonResponse,
     KeyOption,
     ProfileOption,
-    JsonResponse,
     UrlOption,
-    send_request,
     print_response,
+    send_request,
 )
 from aeorsync.cli.output.help_text import Command, Group
 from aeorsync.config import settings
@@ -133,6 +133,8 @@ class RequestOptions(ServerOptions):
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
-    def show(self, reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]") -> None:
+    def show(
+        self, reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]"
+    ) -> None:
         """Print a response as text or as JSON."""
         print_response(reply, draw, as_json=self.as_json)

@@ -103,7 +103,9 @@ def require_path(text: str, server: ServerOptions | None = None) -> str:
             Exit.USAGE,
         )
     if not text.startswith(("http://", "https://")):
-        require_no_private_names(text, lambda name: server is None or name in _list_root_names(server))
+        require_no_private_names(
+            text, lambda name: server is None or name in _list_root_names(server)
+        )
     return text
 
 

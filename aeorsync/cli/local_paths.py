@@ -98,7 +98,9 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
     is_private = synced.note.is_private
     if (above := len(names) - len(synced.relative.parts)) > 0:  # it names the folder itself
         return _server_has_path(server.node, names[:above], is_secret=False)
-    if os.path.lexists(names[0]) or not _server_has_path(server.node, names[:1], is_secret=is_private):
+    if os.path.lexists(names[0]) or not _server_has_path(
+        server.node, names[:1], is_secret=is_private
+    ):
         return False
     if is_private:  # its node must not receive the name
         return True

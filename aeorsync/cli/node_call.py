@@ -1,7 +1,7 @@
 """Sends requests from commands to a running node. See `cli.commands.RequestOptions`.
 
-`send_request` sends one request and converts errors to a message and an exit code. `print_response` prints
-the response, either as JSON or as rendered by ``draw``.
+`send_request` sends one request and converts errors to a message and an exit code.
+`print_response` prints the response, either as JSON or as rendered by ``draw``.
 """
 
 import json
@@ -118,7 +118,9 @@ def to_command_error(node: Target, error: AeorError) -> CommandError:
 
 def exit_code_of(error: Exception) -> int:
     """Return the exit code for an error that does not specify one."""
-    return next((code for kind, code in _EXIT_CODES.items() if isinstance(error, kind)), Exit.FAILED)
+    return next(
+        (code for kind, code in _EXIT_CODES.items() if isinstance(error, kind)), Exit.FAILED
+    )
 
 
 def error_text(error: AeorError | OSError) -> str:
@@ -130,7 +132,12 @@ def error_text(error: AeorError | OSError) -> str:
 
 
 def send_request(
-    node: Target, method: str, path: str, body: object = None, *, deadline_s: float = REQUEST_TIMEOUT_S
+    node: Target,
+    method: str,
+    path: str,
+    body: object = None,
+    *,
+    deadline_s: float = REQUEST_TIMEOUT_S,
 ) -> JsonResponse:
     """Send one request to a node.
 
@@ -160,7 +167,10 @@ def send_request(
 
 
 def print_response(
-    reply: JsonResponse, draw: "Callable[[JsonResponse], Iterable[RenderableType]]", *, as_json: bool
+    reply: JsonResponse,
+    draw: "Callable[[JsonResponse], Iterable[RenderableType]]",
+    *,
+    as_json: bool,
 ) -> None:
     """Print a response as rendered by ``draw``, or as one line of JSON."""
     if as_json:

@@ -34,14 +34,18 @@ class _PassThroughConverter:
 
 def install_fast_converter() -> None:
     """Enable the fast conversion for all commands in this process."""
-    default_converter: Callable[[Any], Any] | None = getattr(typer.core, "build_runtime_param", None)
+    default_converter: Callable[[Any], Any] | None = getattr(
+        typer.core, "build_runtime_param", None
+    )
     if default_converter is None:
         # Another version of typer, which converts values elsewhere: slower, with the same result.
         return
 
     def build(wanted: Any) -> Any:  # noqa: ANN401
         return (
-            _PassThroughConverter(wanted, default_converter) if wanted.annotation in _PLAIN_TYPES else default_converter(wanted)
+            _PassThroughConverter(wanted, default_converter)
+            if wanted.annotation in _PLAIN_TYPES
+            else default_converter(wanted)
         )
 
     typer.core.build_runtime_param = build  # type: ignore[attr-defined, assignment]

@@ -6,7 +6,7 @@ from typing import Final
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import JsonResponse
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
@@ -45,7 +45,11 @@ def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
         *_render_long_absence_notice(reply.get("absence"), node),
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
-        *(Text(f"  {printable(reply[field])}", "red") for field in _PROBLEM_FIELDS if reply.get(field)),
+        *(
+            Text(f"  {printable(reply[field])}", "red")
+            for field in _PROBLEM_FIELDS
+            if reply.get(field)
+        ),
         Text(),
     ]
     if reply["peers"]:
@@ -59,7 +63,9 @@ def _format_node_name(reply: JsonResponse) -> str:
     return f"{printable(reply['name'])} ({node})" if reply.get("name") else node
 
 
-def _render_long_absence_notice(absence: JsonResponse | None, node: Target) -> list[RenderableType]:
+def _render_long_absence_notice(
+    absence: JsonResponse | None, node: Target
+) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
         return []

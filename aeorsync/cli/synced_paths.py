@@ -43,7 +43,11 @@ def find_synced_paths(text: str) -> list[SyncedPath]:
     found = _match_synced_folders(local)
     # A symlink in a synced folder means the link, as it does for ``rm`` and ``mv`` on a disk.
     if not found and os.path.islink(local):  # noqa: PTH114  # does not raise
-        return [one for one in _match_synced_folders(Path(os.path.realpath(local))) if not one.relative.parts]
+        return [
+            one
+            for one in _match_synced_folders(Path(os.path.realpath(local)))
+            if not one.relative.parts
+        ]
     return found
 
 

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from typer.testing import CliRunner
 
-from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions, shell_server_options
+from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions, shell_server_options
 from aeorsync.config.settings import Target
 
 
@@ -43,7 +43,10 @@ def test_the_repr_of_a_caller_hides_the_key() -> None:
 
 def test_a_key_given_in_a_shell_is_used_with_the_server_of_that_shell() -> None:
     token = shell_server_options.set(ServerOptions("http://a:1", "first"))
-    found = [one.node for one in (ServerOptions(), ServerOptions(key="other"), ServerOptions("http://b:1"))]
+    found = [
+        one.node
+        for one in (ServerOptions(), ServerOptions(key="other"), ServerOptions("http://b:1"))
+    ]
     shell_server_options.reset(token)
     a, b = "http://a:1", "http://b:1"
     assert found == [Target(a, "first"), Target(a, "other"), Target(b, None)]

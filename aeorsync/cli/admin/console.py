@@ -57,7 +57,11 @@ def console(
         return
     say(Text(link))
     if "#" in link:
-        say(Text(f"single-use sign-in link, valid until {format_time(created['expires_at'])}", "dim"))
+        say(
+            Text(
+                f"single-use sign-in link, valid until {format_time(created['expires_at'])}", "dim"
+            )
+        )
     if has_display() and not no_open:
         typer.launch(link)
 

@@ -19,7 +19,9 @@ def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> N
     with suppress(CommandError):
         connections = send_request(node, "GET", "/sync/peers")["items"]
         peers = (one for one in connections if one["node_id"] != besides)
-        disconnected = [one for one in peers if one["state"] != "active" or not one.get("enabled", True)]
+        disconnected = [
+            one for one in peers if one["state"] != "active" or not one.get("enabled", True)
+        ]
         if disconnected:
             text = (
                 "warning: this node is not connected to "

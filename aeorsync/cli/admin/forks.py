@@ -6,7 +6,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -89,7 +89,9 @@ def promote(fork: ForkArgument, *, caller: RequestOptions) -> None:
         text += "; the fork is kept because it has changes in private folders"
     caller.show(_to_json(done), lambda _: [Text(text), *skipped_private_lines(done.private)])
     if done.private:
-        raise CommandError(f"changes not applied: {join_printable(done.private)}", is_reported=True)
+        raise CommandError(
+            f"changes not applied: {join_printable(done.private)}", is_reported=True
+        )
 
 
 @fork.command("abandon")

@@ -179,7 +179,9 @@ def _preserve_replaced_profile(replaced_name: str, new: Target) -> None:
     is_needed = old.key not in {None, new.key}
     with suppress(StartupError):
         listed = folders.load_if_exists(folders.find(None))
-        is_needed |= any((one.remote.url, one.profile) == (old.url, replaced_name) for one in listed)
+        is_needed |= any(
+            (one.remote.url, one.profile) == (old.url, replaced_name) for one in listed
+        )
     if not is_needed:
         return
     copies = [name for name in profiles.names_of(old.url, old.key) if name != replaced_name]

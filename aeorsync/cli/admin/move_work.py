@@ -53,11 +53,24 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
         finally:
             lock.release()
     if as_json:
-        say_json({"from": _describe_folder(folder), "to": _describe_shared_storage(storage), "root_key": root_key})
+        say_json(
+            {
+                "from": _describe_folder(folder),
+                "to": _describe_shared_storage(storage),
+                "root_key": root_key,
+            }
+        )
         return
     say(Text(f"The data of {folder.path} is in {_describe_shared_storage(storage)} now."))
     say(Text(f"Copy {file} to each machine, and start there, with a new folder:"))
-    words = ("--postgres", storage.postgres, "--s3", _bucket_url(storage), "--auth", f"file://{file}")
+    words = (
+        "--postgres",
+        storage.postgres,
+        "--s3",
+        _bucket_url(storage),
+        "--auth",
+        f"file://{file}",
+    )
     say(Text(f"  aeorsync start --store shared {shlex.join(words)} -D FOLDER"))
     say(Text(f"{folder.path} can no longer be used to start a node. You can remove it."))
 

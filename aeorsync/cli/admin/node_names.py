@@ -27,7 +27,9 @@ def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse
     wanted = name.rstrip("/")
     kind, command = _NOUN_AND_LIST_COMMAND[route]
     for field in _IDENTIFYING_FIELDS:
-        found = [one for one in nodes if one.get(field) and wanted in _accepted_spellings(one, field)]
+        found = [
+            one for one in nodes if one.get(field) and wanted in _accepted_spellings(one, field)
+        ]
         if len(found) == 1:
             peer: JsonResponse = found[0]
             return peer
@@ -54,7 +56,9 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        nodes = send_request(server_of(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S)["items"]
+        nodes = send_request(server_of(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S)[
+            "items"
+        ]
     except (AeorError, OSError):
         return []
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)

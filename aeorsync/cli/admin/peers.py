@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import count
@@ -153,7 +153,9 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> Json
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a mere word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
-    return caller.request("POST", "/sync/peers", {"address": address, **options.to_request_fields()})
+    return caller.request(
+        "POST", "/sync/peers", {"address": address, **options.to_request_fields()}
+    )
 
 
 @peers.command("set", epilog=EPILOG)
@@ -178,7 +180,10 @@ def remove(peer: NodeArgument, *, caller: RequestOptions) -> None:
     """Remove a peer connection. Both nodes keep their files."""
     removed = find_node(caller.node, peer)
     reply = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
-    caller.show(reply, lambda response: _render_removed_peer(response, _readd_command(caller.node, removed)))
+    caller.show(
+        reply,
+        lambda response: _render_removed_peer(response, _readd_command(caller.node, removed)),
+    )
 
 
 @peers.command("decide")
@@ -196,7 +201,9 @@ def decide(
     """
     if choice not in {"delete", "keep"}:
         raise CommandError("specify delete or keep; nothing was changed", Exit.USAGE)
-    reply = caller.request("POST", "/sync/absence", {"files": choice}, deadline_s=_SYNC_CYCLE_TIMEOUT_S)
+    reply = caller.request(
+        "POST", "/sync/absence", {"files": choice}, deadline_s=_SYNC_CYCLE_TIMEOUT_S
+    )
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
         text = f"{count(reply['deleted'], 'file')} deleted; aeorsync restore can recover them"
@@ -219,12 +226,16 @@ def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str
     query = {"direction": direction}
     if peer is not None:
         query["peer"] = find_node(caller.node, peer)["node_id"]
-    reply = caller.request("POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_SYNC_CYCLE_TIMEOUT_S)
+    reply = caller.request(
+        "POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_SYNC_CYCLE_TIMEOUT_S
+    )
     caller.show(reply, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(reply, direction):
         raise CommandError(text, is_reported=True)
     if not reply["peers_synced"]:
-        text = f"there are no peers to {direction} with; add one: {_example_add_command(caller.node)}"
+        text = (
+            f"there are no peers to {direction} with; add one: {_example_add_command(caller.node)}"
+        )
         raise CommandError(text, is_reported=True)
 
 

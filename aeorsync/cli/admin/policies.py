@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.text import count, format_time, table
@@ -57,7 +57,8 @@ def list_policies(*, caller: RequestOptions) -> None:
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. To create one: {example}", "dim")
     caller.show(
-        caller.request("GET", _POLICIES_ROUTE), lambda it: [_policies_table(it["items"]) if it["items"] else none]
+        caller.request("GET", _POLICIES_ROUTE),
+        lambda it: [_policies_table(it["items"]) if it["items"] else none],
     )
 
 
@@ -115,7 +116,9 @@ def change(
         name: None if text == _NONE else text for name, text in given.items() if text is not None
     }
     if writers is not None:
-        body["writers"] = _split_name_list(writers, "list the nodes that may write, or specify all")
+        body["writers"] = _split_name_list(
+            writers, "list the nodes that may write, or specify all"
+        )
     if zones is not None:
         body["zones"] = _split_name_list(zones, "list the zones, or specify all")
     if not body:

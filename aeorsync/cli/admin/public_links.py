@@ -18,7 +18,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.api_keys import list_visible_keys
 from aeorsync.cli.amounts import parse_size
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
@@ -125,7 +125,9 @@ def share(
         raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
     if path is None:
         items = [
-            _link_summary(one) for one in list_visible_keys(caller.node)["items"] if "public_link" in one
+            _link_summary(one)
+            for one in list_visible_keys(caller.node)["items"]
+            if "public_link" in one
         ]
         caller.show({"items": items}, _render_link_list)
         return

@@ -62,7 +62,9 @@ class AccessOptions:
             return None
         api_rules = [_parse_raw_rule(text) for text in self.rule or ()]
         words = [(_NO_ACCESS, self.deny), (_READ, self.read), (_WRITE, self.write)]
-        path_rules = [(_path_components(path), flags) for flags, paths in words for path in paths or ()]
+        path_rules = [
+            (_path_components(path), flags) for flags, paths in words for path in paths or ()
+        ]
         # The sort is stable, so for equal paths the stricter option comes first.
         for names, flags in sorted(path_rules, key=lambda one: -len(one[0])):
             api_rules += [{glob: permitted} for glob, permitted in rules_inside(names, flags)]
@@ -71,7 +73,9 @@ class AccessOptions:
 
 def warn_of_unmatched_denials(node: Target, api_rules: Sequence[Mapping[str, str]] | None) -> None:
     """Warn of each rule that denies a path which the node does not have."""
-    denied = (glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NO_ACCESS)
+    denied = (
+        glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NO_ACCESS
+    )
     warn_of_unmatched_globs(node, "the denial", denied)
 
 

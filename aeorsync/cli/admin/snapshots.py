@@ -8,7 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -65,7 +65,9 @@ def create(
     caller: RequestOptions,
 ) -> None:
     """Take a snapshot of all files. This is instant and uses almost no space."""
-    caller.show(caller.request("POST", "/versions/snapshots", {"name": name}), _render_created_snapshot)
+    caller.show(
+        caller.request("POST", "/versions/snapshots", {"name": name}), _render_created_snapshot
+    )
 
 
 @snapshots.command("delete")
@@ -81,7 +83,9 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Reques
 
 
 @snapshots.command("restore", epilog=EPILOG)
-def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: RequestOptions) -> None:
+def restore(
+    snapshot: SnapshotArgument, *, path: PathOption = None, caller: RequestOptions
+) -> None:
     """Restore all files, or one path, from a snapshot. The current state is saved first."""
     if path == "":
         # For example from an unset variable of a script.
@@ -91,10 +95,14 @@ def restore(snapshot: SnapshotArgument, *, path: PathOption = None, caller: Requ
         snapshot = latest_pre_restore_snapshot([one["name"] for one in known])
     if path is None:
         # In this field the server looks for an id first, and then for a name.
-        reply = caller.request("POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S)
+        reply = caller.request(
+            "POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
+        )
     else:
         url_path = f"/versions/restore/{quote(require_path(path, caller).strip('/'))}"
-        reply = caller.request("POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S)
+        reply = caller.request(
+            "POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
+        )
     caller.show(reply, _render_restore_result)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)

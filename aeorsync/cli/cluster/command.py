@@ -17,9 +17,9 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, print_response
+from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
@@ -236,7 +236,11 @@ def add(
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     reply = peers.add_peer(caller, address, terms)
     if role is not None:
-        caller.request("PATCH", f"{MEMBERS_ROUTE}/{reply['node_id']}", {"replica_only": _REPLICA_ONLY_BY_ROLE[role]})
+        caller.request(
+            "PATCH",
+            f"{MEMBERS_ROUTE}/{reply['node_id']}",
+            {"replica_only": _REPLICA_ONLY_BY_ROLE[role]},
+        )
     caller.show(reply, lambda one: [peers_table([one])])
 
 
@@ -253,7 +257,9 @@ def set_role(
     member = find_node(caller.node, name, MEMBERS_ROUTE)
     body = {"replica_only": _REPLICA_ONLY_BY_ROLE[role]}
     reply = caller.request("PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body)
-    effect = "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
+    effect = (
+        "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
+    )
     lines = [Text(f"{printable(name)} {effect}")]
     if _REPLICA_ONLY_BY_ROLE[role]:
         text = "Client writes to that node are not replicated. To reject them, start it with"
@@ -282,7 +288,11 @@ def push_config(
         send_request(other, "GET", "/sync/status"),
     )
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
-        reply: JsonResponse = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
+        reply: JsonResponse = {
+            "address": url,
+            "node_id": theirs["node_id"],
+            "cluster": ours["cluster"],
+        }
         text = f"{printable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
@@ -404,7 +414,9 @@ def _root_key_for(url: str, secret: str | None) -> str | None:
 def _describe_orphaned_data(node: Target, node_id: int) -> str:
     """Describe the data that a node would leave behind, one sentence per line."""
     try:
-        reply = send_request(node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_ORPHANS_TIMEOUT_S)
+        reply = send_request(
+            node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
+        )
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
@@ -432,7 +444,9 @@ def _leave_and_wait(node: Target, *, removes: bool, as_json: bool) -> None:
     if removes and not state["removed"] and not state["deleted"]:
         send_request(node, "DELETE", f"{MEMBERS_ROUTE}/{node_id}")
         state = send_request(node, "GET", LEAVING_ROUTE)
-    print_response({"node_id": node_id, **state}, lambda it: _render_leave_result(node, it), as_json=as_json)
+    print_response(
+        {"node_id": node_id, **state}, lambda it: _render_leave_result(node, it), as_json=as_json
+    )
     if state["deleted"] and not state["removed"]:
         raise CommandError(
             "the history is not handed over, so this node was not removed. The other nodes "

@@ -82,7 +82,9 @@ def _consistency_levels(status: JsonResponse, policies: list[JsonResponse]) -> l
     return sorted(map(str, levels - {None}))
 
 
-def find_folders_without_writers(members: list[JsonResponse], policies: list[JsonResponse]) -> list[JsonResponse]:
+def find_folders_without_writers(
+    members: list[JsonResponse], policies: list[JsonResponse]
+) -> list[JsonResponse]:
     """Return the folders whose writers were all removed, so no node replicates them."""
     member_ids = {one["node_id"] for one in members if not one["removed_at"]}
     return [
@@ -107,7 +109,9 @@ def _placement_by_node(node: Target, placement: JsonResponse) -> PlacementByNode
     return found
 
 
-def summarize_nodes(status: JsonResponse, members: list[JsonResponse], placement: PlacementByNode | None = None) -> list[JsonResponse]:
+def summarize_nodes(
+    status: JsonResponse, members: list[JsonResponse], placement: PlacementByNode | None = None
+) -> list[JsonResponse]:
     """Return all nodes: this node first, then its peers, then the other members."""
     connections = {peer["node_id"]: peer for peer in status["peers"]}
     known = {one["node_id"]: one for one in members if not one["removed_at"]}
@@ -123,7 +127,9 @@ def summarize_nodes(status: JsonResponse, members: list[JsonResponse], placement
     return [one | nothing | (placement or {}).get(one["node_id"], {}) for one in found]
 
 
-def _summarize_node(member: JsonResponse, connection: JsonResponse | None, presence: str | None = None) -> JsonResponse:
+def _summarize_node(
+    member: JsonResponse, connection: JsonResponse | None, presence: str | None = None
+) -> JsonResponse:
     """Return the displayed fields of one node."""
     behind = connection and connection.get("behind_since")
     return {
@@ -137,7 +143,8 @@ def _summarize_node(member: JsonResponse, connection: JsonResponse | None, prese
         "reject_local_writes": bool(member.get("reject_local_writes")),
         "is_leaving": bool(member.get("leaving")),
         "since": connection and connection.get("since"),
-        "reason": connection and (connection.get("reason") or connection["sync_status"]["last_error"]),
+        "reason": connection
+        and (connection.get("reason") or connection["sync_status"]["last_error"]),
     }
 
 
@@ -148,7 +155,11 @@ def _presence(member: JsonResponse, connection: JsonResponse | None) -> str:
         return "paused"
     state, reported = str(connection["state"]), str(connection.get("presence") or "active")
     # The presence of a newly connected peer is not known yet.
-    return reported if reported != "active" and state != "honeymoon" else _PRESENCE_BY_STATE.get(state, state)
+    return (
+        reported
+        if reported != "active" and state != "honeymoon"
+        else _PRESENCE_BY_STATE.get(state, state)
+    )
 
 
 def render_overview(reply: JsonResponse, target: Target | None = None) -> list[RenderableType]:
@@ -156,7 +167,9 @@ def render_overview(reply: JsonResponse, target: Target | None = None) -> list[R
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
         "NODE": [name_cell(display_name(node)) for node in found],
-        "PRESENCE": [Text(node["presence"], PRESENCE_COLORS.get(node["presence"], "")) for node in found],
+        "PRESENCE": [
+            Text(node["presence"], PRESENCE_COLORS.get(node["presence"], "")) for node in found
+        ],
         "LAG": [format_lag(node) for node in found],
         "ROLE": [format_role(node) for node in found],
         "KEEPS": [format_stored_share(node) for node in found],
@@ -234,7 +247,10 @@ def describe_leaving(state: JsonResponse) -> str:
 
 def format_stored_share(node: JsonResponse) -> str:
     """Format a node's share of partially replicated folders. Empty if it stores everything."""
-    shares = [f"{share} % of {_folder_from_glob(folder)}" for folder, share in sorted(node["keeps"].items())]
+    shares = [
+        f"{share} % of {_folder_from_glob(folder)}"
+        for folder, share in sorted(node["keeps"].items())
+    ]
     more = len(shares) - _MAX_SHARES_SHOWN
     return ", ".join([*shares[:_MAX_SHARES_SHOWN], *([f"{more} more"] if more > 0 else [])])
 
@@ -268,7 +284,9 @@ def _describe_problems(reply: JsonResponse, target: Target | None) -> Iterator[s
         yield f"{display_name(reply['nodes'][0])}: {printable(text)}"
     for folder in reply.get("unwritten", ()):
         names = ", ".join(map(printable, folder["writers"]))
-        command = _command(target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE")
+        command = _command(
+            target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"
+        )
         yield (
             f"{folder['path']}: nodes that joined later lack files that were last on {names}. "
             f"No other node may write there. Choose a node that has the files: {command}"
@@ -277,7 +295,10 @@ def _describe_problems(reply: JsonResponse, target: Target | None) -> Iterator[s
         shown = f"{found}+ conflicts" if reply["more_conflicts"] else count(found, "conflict")
         yield f"{shown} to resolve: {_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
-        if node["presence"] == "failed" and SystemClock().now_ms() - node["since"] > _LONG_OFFLINE_MS:
+        if (
+            node["presence"] == "failed"
+            and SystemClock().now_ms() - node["since"] > _LONG_OFFLINE_MS
+        ):
             command = _command(target, "cluster", "remove", str(node["node_id"]))
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])

@@ -19,7 +19,15 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
-from aeorsync.cli.cluster.overview import PRESENCE_COLORS, THIS_NODE, display_name, format_lag, name_cell, summarize_nodes, format_role
+from aeorsync.cli.cluster.overview import (
+    PRESENCE_COLORS,
+    THIS_NODE,
+    display_name,
+    format_lag,
+    format_role,
+    name_cell,
+    summarize_nodes,
+)
 from aeorsync.cli.conflicts.work import describe_conflict, version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_call import JsonResponse, error_text
@@ -39,7 +47,13 @@ _DIRECTION_LABELS: Final = {"pull": "from it", "push": "to it"}
 _MIN_SPEED_SAMPLE_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
-_REFRESH_EVENTS: Final = ("syncs_completed", "syncs_failed", "peers_changed", "conflicts_created", "reset")
+_REFRESH_EVENTS: Final = (
+    "syncs_completed",
+    "syncs_failed",
+    "peers_changed",
+    "conflicts_created",
+    "reset",
+)
 _POLL_INTERVAL_S: Final = 3.0
 _TRANSFER_POLL_INTERVAL_S: Final = 1.0
 _REFRESH_DEBOUNCE_S: Final = 0.25
@@ -60,7 +74,10 @@ class NodeRow:
         self.name = printable(display_name(node))
         self.link = link
         presence = node["presence"]
-        limits = [*filter(None, [format_role(node)]), *(describe_peer_settings(link) if link else [])]
+        limits = [
+            *filter(None, [format_role(node)]),
+            *(describe_peer_settings(link) if link else []),
+        ]
         self.cells = (
             name_cell(self.name),
             Text(presence, PRESENCE_COLORS.get(presence, "")),
@@ -68,7 +85,9 @@ class NodeRow:
             Text(_format_transfer_speed(link)),
             Text(printable("; ".join(limits)) if limits else "everything" if link else ""),
         )
-        self.note = _format_transfer_progress(link) or ("" if self.is_paused else printable(node["reason"] or ""))
+        self.note = _format_transfer_progress(link) or (
+            "" if self.is_paused else printable(node["reason"] or "")
+        )
 
     @property
     def is_paused(self) -> bool:
@@ -283,7 +302,9 @@ class ClusterView(App[None]):
         pauses = Backoff()
         while True:
             with suppress(AeorError):
-                async with aclosing(self._client.events(kinds, last=_INITIAL_EVENT_COUNT)) as events:
+                async with aclosing(
+                    self._client.events(kinds, last=_INITIAL_EVENT_COUNT)
+                ) as events:
                     async for event in events:
                         self._handle_event(event)
             await self._client.rest(pauses)
@@ -382,7 +403,9 @@ class ClusterView(App[None]):
         async def ask_for_confirmation() -> str:
             orphans: list[str] = []
             with suppress(NotFoundError):  # older nodes do not have this route
-                reply = await self._client.call("GET", f"{member}/orphans", deadline_s=_ORPHANS_TIMEOUT_S)
+                reply = await self._client.call(
+                    "GET", f"{member}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
+                )
                 orphans = [*map(printable, reply["lines"])]
             text = (
                 "Use this for a machine that is lost, sold or broken. Data that exists only "
@@ -452,7 +475,9 @@ class ConflictList(Screen[None]):
 
     async def _load(self) -> None:
         self._conflicts, self._open_conflict = await self._client.conflicts(), None
-        lines = [Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._conflicts]
+        lines = [
+            Text(f"{printable(one.path)}  {describe_conflict(one)}") for one in self._conflicts
+        ]
         head = "Conflicts: Enter shows the versions of one" if lines else "No conflicts"
         self._show(head, lines)
 

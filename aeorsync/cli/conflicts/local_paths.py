@@ -42,9 +42,11 @@ def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 
 
-def version_in_local_file(file: Path, versions: Iterable[ConflictVersion]) -> ConflictVersion | None:
+def version_in_local_file(
+    file: Path, versions: Iterable[ConflictVersion]
+) -> ConflictVersion | None:
     """Return the version that a file of this machine shows; None if it shows none of them."""
-    content = _content(file)
+    content = _content_hash_or_target(file)
     for version in versions:
         shown = version.target if version.kind == "symlink" else version.content_hash
         if not version.deleted and shown == content:
@@ -52,7 +54,7 @@ def version_in_local_file(file: Path, versions: Iterable[ConflictVersion]) -> Co
     return None
 
 
-def _content(file: Path) -> str | None:
+def _content_hash_or_target(file: Path) -> str | None:
     if file.is_symlink():
         return str(file.readlink())
     if not file.is_file():

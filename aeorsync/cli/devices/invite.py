@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.file_client import (
     ServerPath,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
+from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, is_folder
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument

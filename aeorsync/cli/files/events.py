@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles

@@ -7,7 +7,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,

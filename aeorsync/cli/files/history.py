@@ -12,7 +12,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment, parse_moment
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
@@ -109,7 +109,9 @@ def history(
     if before is not None or all_commands:
         reason = found.no_timeline or f"{where.path} is a file"
         raise CommandError(f"--before and --commands need a timeline: {reason}", Exit.USAGE)
-    print_response(found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json)
+    print_response(
+        found.reply, lambda it: history_lines(it, limit or _VERSIONS), as_json=caller.as_json
+    )
     if found.no_timeline:
         say(Text(f"note: {printable(found.no_timeline)}", "yellow"), err=True)
 
@@ -238,7 +240,9 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
 def _format_version_row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
     became = "current" if one.end is None else one.end
-    became += f" {format_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
+    became += (
+        f" {format_moment(one.ended_at)}" if one.ended_at and one.end != "in conflict" else ""
+    )
     became += ", in conflict" if one.conflict and one.end is None else ""
     became += ", forged" if one.kind == "forged" else ""
     is_file = one.kind == "file"

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_call import CommandError

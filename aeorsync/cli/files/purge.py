@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completing import complete_path
-from aeorsync.cli.node_call import CommandError, JsonResponse, send_request, print_response
+from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -134,7 +134,9 @@ def purge(
     entries = 0 if old_versions or is_root else state["entries"]
     reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
     verb = "are" if old_versions else "is"
-    print_response(reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json)
+    print_response(
+        reply, lambda it: _draw_done(where, it, f"{what} {verb}"), as_json=caller.as_json
+    )
     if not (caller.as_json or is_root):
         say(Text(_CURRENT_STAYS if old_versions else _SYNCED), err=True)
         if not is_inside:
@@ -170,7 +172,9 @@ def _purge_command(where: ServerPath, path: str, *options: str) -> str:
     return path_command("purge", ServerPath(where.node, TreePath(path), is_folder=False), *options)
 
 
-def _earlier_path_lines(where: ServerPath, reply: JsonResponse, *, old_versions: bool) -> Iterable[Text]:
+def _earlier_path_lines(
+    where: ServerPath, reply: JsonResponse, *, old_versions: bool
+) -> Iterable[Text]:
     """Yield the commands that remove the versions from before a move."""
     earlier = reply.get("earlier_paths", ())
     if earlier:
@@ -214,7 +218,9 @@ def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Jso
     return {**found, "path": where.path}
 
 
-def start(node: Target, path: str, seen: str | None, *, old_versions: bool = False) -> JsonResponse:
+def start(
+    node: Target, path: str, seen: str | None, *, old_versions: bool = False
+) -> JsonResponse:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
     return send_request(node, "POST", PURGES, request, deadline_s=_LONG_S)

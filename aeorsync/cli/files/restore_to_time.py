@@ -205,7 +205,9 @@ def _summary(
     if not (done.changed or target.changed_here):
         return Text(f"{name} is as it was {at}")
     if [one.path for one in done.changes] == [where.path] and done.changes[0].written_at:
-        return Text(f"{name} is back, as it was written {format_moment(done.changes[0].written_at)}")
+        return Text(
+            f"{name} is back, as it was written {format_moment(done.changes[0].written_at)}"
+        )
     return Text(f"{name} is as it was {at}: {changed}")
 
 

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, cast
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.output.text import name, say, say_json
 from aeorsync.cli.path_arguments import resolve_path

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import RequestOptions, Commands, ServerOptions
+from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,

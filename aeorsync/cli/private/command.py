@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import RequestOptions, Commands
+from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.files.completing import complete_path
 from aeorsync.cli.files.listing import PathArgument

@@ -47,7 +47,9 @@ _MAX_COPIES: Final = 100
 """A purge names at most this many other paths with the same content."""
 
 
-def convert_folder(local: Path, where: ServerPath, caller: RequestOptions, *, is_agreed: bool) -> None:
+def convert_folder(
+    local: Path, where: ServerPath, caller: RequestOptions, *, is_agreed: bool
+) -> None:
     """Make a folder private on the node and on this machine.
 
     Raises:
@@ -137,7 +139,9 @@ def _preview(where: ServerPath, path: str) -> JsonResponse | None:
     return None
 
 
-def _confirm(local: Path, where: ServerPath, found: JsonResponse | None, *, is_agreed: bool) -> None:
+def _confirm(
+    local: Path, where: ServerPath, found: JsonResponse | None, *, is_agreed: bool
+) -> None:
     snapshots = len(found["snapshots"]) if found else 0
     also = f", also in {count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
     question = (

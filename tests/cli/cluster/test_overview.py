@@ -32,7 +32,9 @@ def seen(
     facts = {"conflict_count": 0, "more_conflicts": False, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
-        *overview.render_overview({"nodes": overview.summarize_nodes(status, members, placed), **facts}),
+        *overview.render_overview(
+            {"nodes": overview.summarize_nodes(status, members, placed), **facts}
+        ),
         sep="\n",
     )
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())

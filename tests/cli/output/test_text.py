@@ -20,7 +20,9 @@ def test_control_characters_in_a_node_response_are_escaped(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     told = {"items": [{"label": "\x1b[2J\x07", "count": 1}]}
-    node_call.print_response(told, lambda reply: [Text(str(reply["items"][0]["label"]))], as_json=False)
+    node_call.print_response(
+        told, lambda reply: [Text(str(reply["items"][0]["label"]))], as_json=False
+    )
     assert capsys.readouterr().out == "\\x1b[2J\\x07\n"
 
 
