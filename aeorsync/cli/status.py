@@ -10,7 +10,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import JsonResponse
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Target
 from aeorsync.runtime.redact import printable
 

@@ -17,7 +17,7 @@ from aeorsync.cli.output.text import (
     skipped_private_lines,
     table,
 )
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.runtime.redact import printable
 
 EPILOG: Final = """\

@@ -14,7 +14,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.text import count, format_time, table
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 
 EPILOG: Final = """\

@@ -18,7 +18,7 @@ from aeorsync.cli.output.text import (
     join_printable,
     skipped_private_lines,
 )
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 

@@ -17,7 +17,7 @@ from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import table
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, Target
 
 EPILOG: Final = """\

@@ -23,7 +23,7 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, print_response, s
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, Target, target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key

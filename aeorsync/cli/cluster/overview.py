@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.node_call import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import count, size, table
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Target
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable

@@ -26,7 +26,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
-from aeorsync.cli.undo_commands import node_command, undo_command, undo_resolving_command
+from aeorsync.cli.suggested_commands import node_command, undo_command, undo_resolving_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
 from aeorsync.client.private.roots import PrivateRootFinder

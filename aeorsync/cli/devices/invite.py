@@ -24,8 +24,8 @@ from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.opening import require_plain
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
-from aeorsync.cli.undo_commands import node_command
 from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.settings import Exit, Target
 from aeorsync.config.values import RawValue

@@ -25,7 +25,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
-from aeorsync.cli.undo_commands import path_command
+from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit, Target
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.layout import SUFFIX

@@ -11,8 +11,8 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, command_lines
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
+from aeorsync.cli.suggested_commands import path_command
 from aeorsync.cli.sync.restoring import Comparison, FolderUnusableError, LocalFolder, find_folder
-from aeorsync.cli.undo_commands import path_command
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.folder.model.events import PlannedAction
 

@@ -26,7 +26,7 @@ from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, join_printable, say, say_json
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
-from aeorsync.cli.undo_commands import path_command
+from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import MomentChange, Restored, to_json
 from aeorsync.config.settings import Exit

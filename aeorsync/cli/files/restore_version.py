@@ -11,7 +11,7 @@ from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import say, say_json
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
-from aeorsync.cli.undo_commands import path_command
+from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Restored
 from aeorsync.errors import NotFoundError

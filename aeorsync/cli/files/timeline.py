@@ -9,7 +9,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.output.text import aligned_lines, author_name
-from aeorsync.cli.undo_commands import path_command
+from aeorsync.cli.suggested_commands import path_command
 from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.redact import printable
 

@@ -23,7 +23,7 @@ from aeorsync.cli.output.text import aligned_lines, count, say, say_json
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
-from aeorsync.cli.undo_commands import path_command
+from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Trashed, Undeleted
 from aeorsync.client.undeleting import deleted_together

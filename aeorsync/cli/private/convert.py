@@ -21,8 +21,8 @@ from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import count, say, say_json
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.work import say_wrapped
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.sync.private import show_recovery, store_key
-from aeorsync.cli.undo_commands import node_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING, Conversion, Purge
 from aeorsync.client.private.roots import PrivateRootFinder

@@ -17,7 +17,7 @@ from aeorsync.cli.passphrases import ask_new_passphrase, ask_passphrase
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.private.routing import root_of
-from aeorsync.cli.undo_commands import node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private import renewal, vault
 from aeorsync.client.private.roots import PrivateRootFinder
