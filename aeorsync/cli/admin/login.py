@@ -11,9 +11,9 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, shell_server_options
 from aeorsync.cli.file_client import run_with_client
+from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, error_text
 from aeorsync.cli.output.text import say, say_json, table
-from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
 from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, Target

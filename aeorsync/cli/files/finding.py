@@ -18,12 +18,12 @@ from aeorsync.cli.files.listing import (
     say_entries,
     say_entries_json,
 )
+from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import format_time, say, say_json
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
-from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import SystemClock
 

@@ -20,6 +20,7 @@ from aeorsync.cli.file_client import (
     parse_at_option,
 )
 from aeorsync.cli.files.completing import complete_path
+from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -34,7 +35,6 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
-from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import printable
 

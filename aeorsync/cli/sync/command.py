@@ -18,8 +18,8 @@ import msgspec
 import typer
 
 from aeorsync.cli.commands import Commands
+from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import KeyOption, ProfileOption
-from aeorsync.cli.useless_flags import reject_incompatible_flags
 from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
