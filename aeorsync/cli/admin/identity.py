@@ -134,7 +134,7 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     settings = load({**given, "data": str(data)})
     key = _read_key(source)
     # Imported here: help and refusals need not wait for the stores.
-    from aeorsync.cli.admin.identity_work import replace_key  # noqa: PLC0415
+    from aeorsync.cli.admin.replace_key import replace_key  # noqa: PLC0415
 
     replace_key(settings, key, is_agreed=yes, as_json=as_json)
 
