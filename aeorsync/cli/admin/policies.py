@@ -9,7 +9,7 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
+from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, RequestOptions
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError, JsonResponse

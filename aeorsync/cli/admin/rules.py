@@ -14,7 +14,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.admin.stated_paths import warn_of_unmatched_globs
+from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit, Target
