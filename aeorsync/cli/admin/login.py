@@ -111,7 +111,7 @@ def login(
         reject_incompatible_flags(
             "an invitation code, which already authenticates the node,", others
         )
-        from aeorsync.cli.admin.trusting import parse_code, redeem_code  # noqa: PLC0415
+        from aeorsync.cli.admin.trust import parse_code, redeem_code  # noqa: PLC0415
 
         node = redeem_code(given.text, parse_code(secret)).node
     else:
@@ -136,7 +136,7 @@ def _target_from_api_key(
     if address.startswith("https:") and expected_fingerprint(fingerprint) is None:
         cluster_ca = cluster_ca or ca_file_from_environment()
     if cluster_ca is None:
-        from aeorsync.cli.admin.trusting import establish_trusted_ca  # noqa: PLC0415
+        from aeorsync.cli.admin.trust import establish_trusted_ca  # noqa: PLC0415
 
         cluster_ca = establish_trusted_ca(address, fingerprint)
     return Target(address, secret or None, cluster_ca)

@@ -73,7 +73,7 @@ def accept(
     The command installs a background service and succeeds once that service has synced the folder.
     """
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
-    from aeorsync.cli.admin.trusting import UNENCRYPTED_WARNING, parse_code, redeem_code  # noqa: PLC0415
+    from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING, parse_code, redeem_code  # noqa: PLC0415
     from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
         configured_folders,
         require_valid_location,

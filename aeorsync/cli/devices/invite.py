@@ -285,7 +285,7 @@ def _show(made: JsonResponse) -> None:
     until = datetime.fromtimestamp(made["expires_at"] / 1000, UTC).astimezone()
     say(Text.assemble("On the other computer:  ", (printable(made["command"]), "bold")))
     if made["url"].startswith("http:"):
-        from aeorsync.cli.admin.trusting import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING  # noqa: PLC0415  # loads HTTP
 
         say(Text(UNENCRYPTED_WARNING.format(printable(made["url"])), "yellow"), err=True)
     text = f"The code works once, until {until:%H:%M}."

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.cli.admin import login, trusting
+from aeorsync.cli.admin import login, trust
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.output import hints
 from aeorsync.config import folders
@@ -58,7 +58,7 @@ def test_login_trusts_the_same_certificate_authorities_as_other_commands(
 ) -> None:
     file = Authority(tmp_path, "ours").file
     monkeypatch.setenv("AEORSYNC_CLUSTER_CA", file.name)
-    monkeypatch.setattr(trusting, "_fetch_ca_certificate", AsyncMock(return_value=None))
+    monkeypatch.setattr(trust, "_fetch_ca_certificate", AsyncMock(return_value=None))
     aeorsync("login", "https://b.example:1", give=b"second")
     monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
     assert target(None, None).cluster_ca == file

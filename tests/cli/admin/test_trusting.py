@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.admin import trusting
-from aeorsync.cli.admin.trusting import establish_trusted_ca
+from aeorsync.cli.admin import trust
+from aeorsync.cli.admin.trust import establish_trusted_ca
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.core.auth.certificates import CertificateAuthority
@@ -44,9 +44,9 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.delenv("AEORSYNC_FINGERPRINT", raising=False)
-    monkeypatch.setattr(trusting, "fetch_untrusted_ca", ask)
-    monkeypatch.setattr(trusting, "is_trusted", is_trusted)
-    monkeypatch.setattr(trusting, "confirm", confirm)
+    monkeypatch.setattr(trust, "fetch_untrusted_ca", ask)
+    monkeypatch.setattr(trust, "is_trusted", is_trusted)
+    monkeypatch.setattr(trust, "confirm", confirm)
     monkeypatch.setattr("sys.stdin.isatty", lambda: True, raising=False)
     return made
 
