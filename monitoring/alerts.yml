@@ -6,12 +6,12 @@ groups:
         expr: up{job="aeorsync"} == 0
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
       - alert: AeorsyncPeerFailed
         expr: aeorsync_peer_presence{presence="failed"} * on (instance, peer) group_left (name) aeorsync_peer_info == 1
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} hears nothing of {{ $labels.name }}"
+          summary: "{{ $labels.instance }} receives no heartbeats from {{ $labels.name }}"
       - alert: AeorsyncNotInStep
         expr: aeorsync_healthy == 0
         for: 5m
@@ -20,11 +20,11 @@ groups:
       - alert: AeorsyncLag
         expr: aeorsync_peer_lag_seconds * on (instance, peer) group_left (name) aeorsync_peer_info > 300
         annotations:
-          summary: "{{ $labels.instance }} is behind {{ $labels.name }}: the link is too slow, or sends nothing"
+          summary: "{{ $labels.instance }} is behind {{ $labels.name }}: the peer connection is too slow or stalled"
       - alert: AeorsyncRefused
         expr: increase(aeorsync_cycles_total{result="partial"}[1h]) > 0
         annotations:
-          summary: "{{ $labels.instance }} refused something of a peer, or a peer of it; see GET /sync/history?status=partial"
+          summary: "{{ $labels.instance }} or one of its peers rejected a change; see GET /sync/history?status=partial"
       - alert: AeorsyncFileDoesNotFit
         expr: aeorsync_peer_awaited_bytes > 0
         annotations:
@@ -33,16 +33,16 @@ groups:
         expr: aeorsync_placement_lacking_files > 0
         for: 1h
         annotations:
-          summary: "{{ $labels.instance }} lacks {{ $value }} files that it should keep; aeorsync cluster status says why"
+          summary: "{{ $labels.instance }} is missing {{ $value }} files that it should store; aeorsync cluster status shows why"
       - alert: AeorsyncDiskSoonFull
         expr: aeorsync_room_bytes < 1e9
         annotations:
-          summary: "files on {{ $labels.instance }} may take {{ $value | humanize1024 }}B more"
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free space left"
       - alert: AeorsyncConflicts
         expr: max(aeorsync_conflicts) > 0
         for: 1h
         annotations:
-          summary: "{{ $value }} files have several versions, and somebody has to choose"
+          summary: "{{ $value }} files have unresolved conflicts"
       - alert: AeorsyncSlowDisk
         expr: histogram_quantile(0.99, rate(aeorsync_commit_seconds_bucket[5m])) > 1
         for: 5m
@@ -51,11 +51,11 @@ groups:
       - alert: AeorsyncWritesWait
         expr: aeorsync_writer_queue > 1000
         annotations:
-          summary: "more writes come to {{ $labels.instance }} than its disk takes"
+          summary: "{{ $labels.instance }} receives writes faster than its disk can store them"
       - alert: AeorsyncErrors
         expr: rate(aeorsync_http_requests_total{status="5xx"}[5m]) > 0
         annotations:
-          summary: "{{ $labels.instance }} fails to answer requests; its log says why"
+          summary: "{{ $labels.instance }} returns server errors; see its log"
       - alert: AeorsyncManyFiles
         expr: aeorsync_process_open_fds / aeorsync_process_max_fds > 0.8
         annotations:
