@@ -1,5 +1,5 @@
 # Three nodes of one cluster on this machine: docker compose up
-# They answer at http://localhost:6830, 6831 and 6832; without the 127.0.0.1 below, other machines reach them, too.
+# They listen at http://localhost:6830, 6831 and 6832; without the 127.0.0.1 below, other machines reach them, too.
 services:
   a: &node
     image: aeorsync
