@@ -69,7 +69,7 @@ _ROOT = Caller(ROOT)
 class _CachedKey:
     """The result of looking up one API key."""
 
-    age: int  # the `Authenticator`'s count of changes to the system namespace at that time
+    age: int  # the `Authenticator`'s count of system namespace changes at the lookup
     record: KeyRecord | None  # the record of the key; None if there is none
     access: rules.Access | None  # what the key allows; None if its rules cannot be read
     family: UUID | None = None  # see `Caller`

@@ -56,7 +56,7 @@ class Paging:
 
     @classmethod
     def read(cls, query: Query, rows: int = ROWS, most: int = MAX_PAGE) -> Self:
-        """Parse the parameters. The limit defaults to ``rows`` and is capped at ``most``."""
+        """Parse the parameters. The limit defaults to ``rows`` and is capped at ``max_rows``."""
         limit = query.integer("limit", 1) or rows
         return cls(query.text("after") or "", min(limit, most))
 
@@ -97,7 +97,7 @@ class _LongWalkError(Exception):
 
 
 def limit_rows(rows: Iterator[T], most: int) -> Iterator[T]:
-    """Yield up to ``most`` rows. Reading more makes `page_response` defer the page."""
+    """Yield up to ``max_rows`` rows. Reading more makes `page_response` defer the page."""
     yield from islice(rows, most)
     if next(rows, None) is not None:
         raise _LongWalkError
@@ -119,8 +119,8 @@ def page_response(
         view: The tree for a page that is built immediately.
         page: Builds the page from at most the given number of rows (`limit_rows`), or from any
             number if that is None.
-        most: Maximum number of rows to read immediately, for a caller with a light load.
-        asker: The request's memory share and the caller's permissions.
+        max_rows: Maximum number of rows to read immediately, for a caller with a light load.
+        requester: The request's memory reservation and the caller's permissions.
     """
     share, access = asker
     try:

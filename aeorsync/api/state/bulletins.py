@@ -34,7 +34,7 @@ class LinkUsed(msgspec.Struct, frozen=True):
 
 
 class LinksUsed(msgspec.Struct, frozen=True):
-    """The payload of `LINKS_USED`, for those who may read the path."""
+    """The payload of `LINKS_USED`. Only callers that may read the path receive it."""
 
     links: tuple[LinkUsed]
 

@@ -37,7 +37,7 @@ BYTES: Final = 512 * MIB
 MAX_PARSED: Final = 192 * MIB
 """Maximum memory of one parsed body, in bytes. It is less than one caller's limit."""
 _STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
-"""Bytes that a quote, a comma, a bracket, a brace of JSON may cost beside its text, at most."""
+"""Maximum overhead in bytes of each quote, comma, bracket and brace once JSON is parsed."""
 
 
 T = TypeVar("T")
@@ -66,7 +66,8 @@ class Limits:
         # Failed logins by address, with any API key.
         self.address_logins = RateLimit(limits.MAX_ADDRESS_LOGINS, limits.LOGIN_WINDOW_S)
         self.budget = Budget()
-        # What each caller has stored by WebDAV; see `api.dav.locks` and `api.dav.dead_properties`.
+        # The locks and properties that each caller has stored through WebDAV. See `api.dav.locks`
+        # and `api.dav.dead_properties`.
         self.dav_locks = PathIndex[Any]()
         self.dav_properties = PathIndex[int]()
         # Invitation code exchanges that were started, by address.
@@ -99,7 +100,7 @@ class Budget:
         self._lock = threading.Lock()
 
     def share(self, owner: bytes = b"") -> "Share":
-        """Return the share of one request, empty at first; use it in a ``with`` block."""
+        """Return an empty reservation for one request. Use it in a ``with`` block."""
         return Share(self, owner)
 
     def held(self, owner: bytes) -> int:
@@ -111,7 +112,7 @@ class Budget:
         return self.held(owner) * 2 > self._most or self.left < self._most
 
     def take(self, owner: bytes, size: int) -> bool:
-        """Reserve bytes for a `Share`, and return whether enough were available."""
+        """Reserve bytes for a `MemoryReservation`. Return whether enough were available."""
         with self._lock:
             held = self._held.get(owner, 0) + size
             if size > self.left or held > self._most:
@@ -121,7 +122,7 @@ class Budget:
             return True
 
     def give(self, owner: bytes, size: int) -> None:
-        """Release bytes for a `Share`."""
+        """Release bytes of a `MemoryReservation`."""
         with self._lock:
             self.left += size
             held = self._held.get(owner, 0) - size
@@ -318,7 +319,7 @@ class RateLimit:
         self._times: dict[str, deque[float]] = {}
 
     def take(self, name: str, now: float) -> None:
-        """Count one attempt; a refused one is not counted. ``now`` is in monotonic seconds.
+        """Count one attempt, unless it is rejected. ``now`` is in monotonic seconds.
 
         Raises:
             RateLimitedError: The window is full.
@@ -352,10 +353,10 @@ class LinkPasswords:
     async def check(
         self, key_id: UUID, stored: str, password: str, address: str, now: float
     ) -> bool:
-        """Whether a password fits the ``stored`` hash of a link; ``now`` is in monotonic seconds.
+        """Whether a password matches a link's ``stored`` hash. ``now`` is in monotonic seconds.
 
         Raises:
-            RateLimitedError: There were too many tries.
+            RateLimitedError: There were too many attempts.
         """
         name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
         if name in self._known:

@@ -18,7 +18,7 @@ class LeaderTracker:
     """This process's view of the leader. Used on a single event loop."""
 
     def __init__(self, learn: Callable[[], None] | None = None) -> None:
-        """Start as the leader. ``learn`` loads the changes of other processes, and blocks."""
+        """Start as the leader. ``refresh`` loads the changes of other processes, and blocks."""
         self.address: str | None = None  # base URL of the leader; None if it is this process
         # Set when the leader did not respond, since another process may have taken over.
         self.is_doubted = asyncio.Event()

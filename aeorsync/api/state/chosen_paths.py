@@ -14,7 +14,7 @@ LIFE_S: Final = 5 * 60
 MAX_OWN: Final = 16 * MIB
 """Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
 MAX_HELD: Final = 64 * MIB
-_COST: Final = 4096  # bytes that a choice counts beside its paths
+_COST: Final = 4096  # overhead of a selection, in bytes
 _SIZE: Final = 16  # random bytes
 
 
@@ -22,7 +22,7 @@ class DownloadSelections:
     """The download selections of this process, held in memory and used on one event loop."""
 
     def __init__(self) -> None:
-        # By owner and name, the oldest first: the paths, joined, and until when.
+        # The joined paths and the expiry time, by owner and name, oldest first.
         self._kept: dict[tuple[bytes, str], tuple[bytes, float]] = {}
 
     def keep(self, owner: bytes, paths: Sequence[str], now: float) -> str:

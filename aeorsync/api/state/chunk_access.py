@@ -3,10 +3,11 @@
     a caller with rules       chunks of versions it may read; to commit, also those it uploaded
     a caller without rules    all chunks, except those that only the system namespace holds
 
-A denied chunk is answered like a missing one, and the answer takes as long. The sets are made by
-`storage.chunk_access`. One walk of the tree runs at a time for each set of rules, and few in all.
+A denied chunk gets the same response as a missing chunk, and the response takes as long.
+`storage.chunk_access` computes the sets. One tree walk runs at a time for each set of rules, and
+only a few run in total.
 
-`identity_of` makes the hash that names a file or symlink, with its path, in answers.
+`identity_of` computes the hash that identifies a file or symlink, with its path, in responses.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from aeorsync.storage.tree.snapshot_records import FORKS
 from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_RULES: Final = 32
-"""Sets of rules whose chunks are remembered at once."""
+"""Maximum number of rule sets whose readable chunks are cached."""
 _WALKS: Final = 2
 _FORKS_KEY = to_key(FORKS)
 
@@ -70,9 +71,9 @@ class ChunkAccess:
         return found | await bridge.run(self._uploaded.held, owner, rest) if rest else found
 
     async def note(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
-        """Remember which caller uploaded chunks that are stored by now; durable on return.
+        """Record which caller uploaded chunks that are now stored. Durable on return.
 
-        Returns those that the same caller is known to have uploaded before.
+        Returns the chunks that the same caller is known to have uploaded before.
         """
         noted = set(ids)
         if access.is_everything:

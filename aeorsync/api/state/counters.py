@@ -1,11 +1,12 @@
-"""Collects the figures for Prometheus; `api.operations.prometheus` prints them.
+"""Collects the metrics for Prometheus. `api.operations.prometheus` formats them.
 
     counted as it happens      commits, requests
     read for each scrape       peers, queue, sizes of the store, process
 
-Labels are node ids of linked peers and words of this module, so the number of links bounds the
-number of series. The sizes of the store are counted row by row, so they are kept for five seconds,
-or for longer if counting takes long: it may use 2 % of the time at most.
+Labels are the node ids of connected peers and constants of this module, so the number of peer
+connections bounds the number of series. The sizes of the store are counted row by row. They are
+therefore cached for five seconds, or longer if counting is slow, so that counting uses at most 2 %
+of the time.
 """
 
 import threading
@@ -37,12 +38,12 @@ _REQUEST_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10
 
 
 class Histogram:
-    """Counts durations by length. Used under the lock of its `Counters`."""
+    """A histogram of durations. Used under the lock of its `Counters`."""
 
     __slots__ = ("_bounds", "counts", "sum")
 
     def __init__(self, bounds: Sequence[float]) -> None:
-        """Begin with no durations; ``bounds`` has the longest of each bucket, ascending."""
+        """Create an empty histogram. ``bounds`` has each bucket's upper bound, ascending."""
         self._bounds = bounds
         # Durations in each bucket; the last is for those over the last bound.
         self.counts = [0] * (len(bounds) + 1)
@@ -54,7 +55,7 @@ class Histogram:
         self.sum += seconds
 
     def buckets(self) -> list[tuple[str, float]]:
-        """Return for each bound, as Prometheus spells it, the number of durations up to it."""
+        """Return each bound, formatted for Prometheus, with its cumulative count."""
         names = [*(str(float(bound)) for bound in self._bounds), "+Inf"]
         return list(zip(names, map(float, accumulate(self.counts)), strict=True))
 
@@ -75,7 +76,7 @@ class Counters:
         self._sizes_lock = threading.Lock()
 
     def note_commit(self, committed: Committed) -> None:
-        """Count a commit; a listener of the repository."""
+        """Count a commit. The repository calls this as a listener."""
         with self.lock:
             self.commits.note(committed.seconds)
             self.changes += len(committed.changes)

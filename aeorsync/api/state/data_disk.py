@@ -12,7 +12,7 @@ Status = Literal["healthy", "degraded", "unhealthy"]
 
 
 def disk_status(used: float) -> Status:
-    """Return the status for a disk of which this share, 0 to 1, is in use."""
+    """Return the status of a disk, given its used fraction from 0 to 1."""
     if used > UNHEALTHY:
         return "unhealthy"
     return "degraded" if used > DEGRADED else "healthy"

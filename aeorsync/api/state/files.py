@@ -29,7 +29,7 @@ _monotonic: Final = SystemClock().monotonic
 
 
 MAX_SORTED: Final = 32 * MIB
-"""Bytes that the keys of all folders may take together: about 400 000 names."""
+"""Maximum size in bytes of the cached keys of all folders: about 400 000 names."""
 
 
 class Files:
@@ -78,7 +78,7 @@ class Authors:
         return self.of_mark(version.author)
 
     def of_mark(self, mark: int) -> Author | None:
-        """Return the key with a mark (`core.dots`); see `of`."""
+        """Return the author whose key has this mark (`core.dots`). See `of_version`."""
         if mark == dots.NOBODY:
             return None
         return self._all().get(mark) or Author(key_id=f"{mark:08x}")

@@ -1,9 +1,9 @@
 """Holds the short-lived, single-use invitation codes (`core.auth.codes`).
 
-A code ends when it is used, after `TRIES` wrong attempts, or after `LIFE_S`. Its number stays
-reserved until then, so that a late guest gets an accurate error. Codes are held only in memory,
-and are lost when the node restarts. A crash between creating a key and responding leaves a key
-that no one has, which is listed like any other.
+A code becomes invalid when it is used, after `MAX_WRONG_ATTEMPTS` wrong attempts, or after
+`LIFETIME_S`. Its number stays reserved until then, so that a late guest gets an accurate error.
+Codes are held only in memory, and are lost when the node restarts. A crash between creating a key
+and responding leaves a key that no one has, which is listed like any other.
 """
 
 import asyncio
@@ -35,17 +35,17 @@ _MAX_EXCHANGES: Final = 16
 class InvitationTerms(msgspec.Struct, frozen=True):
     """The access that an invitation grants."""
 
-    path: TreePath  # the folder that the key opens
+    path: TreePath  # the folder that the key can access
     may_write: bool
     user_id: UUID  # the user that the key belongs to
     is_for_node: bool  # whether it lets a node join instead
-    maker: UUID | None  # the key it was made with; None for root without one
+    maker: UUID | None  # the inviter's key; None for root without a key
 
 
 class Admission(msgspec.Struct, frozen=True):
     """The guest that redeemed a code, and the credential that it received."""
 
-    label: str  # what the machine or its key is called
+    label: str  # the name of the machine or its key
     key: str  # the text of the key, or a token
     record: KeyRecord | None  # the record of the key; None for a node
 
@@ -62,13 +62,11 @@ class Invitation:
     def __init__(self, code: Code, terms: InvitationTerms, until: float) -> None:
         self.code = code
         self.terms = terms
-        self.until = until  # when it ends, in monotonic seconds
+        self.until = until  # when the code expires, in monotonic seconds
         self.tries = TRIES  # remaining wrong attempts
-        self.guest: Admission | None = None  # who used it; None if nobody did
-        self._secrets: dict[
-            str, SharedSecret
-        ] = {}  # of exchanges that nobody has used; oldest first
-        self._wrong: dict[str, int] = {}  # exchanges with another code, and the tries left then
+        self.guest: Admission | None = None  # who redeemed the code; None if it is unused
+        self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
+        self._wrong: dict[str, int] = {}  # remaining attempts after each wrong exchange
         self._using: tuple[str, asyncio.Task[Admission]] | None = None
         self._repeat_until = 0.0
 
@@ -83,7 +81,7 @@ class Invitation:
         return "open" if self.is_open(now) or self._using is not None else "ended"
 
     async def begin_exchange(self, message: bytes, now: float) -> tuple[str, bytes]:
-        """Begin an exchange; returns its name and the message for the other side."""
+        """Begin an exchange. Return its name and the message for the guest."""
         if not self.is_open(now):
             raise _code_ended_error()
 
@@ -99,11 +97,11 @@ class Invitation:
         return name, answer
 
     def open(self, exchange: str, sealed: bytes, now: float) -> tuple[SharedSecret, bytes]:
-        """Return the secret of an exchange, and what the other side sealed with it.
+        """Return the secret of an exchange, and the plaintext that the guest encrypted with it.
 
         Raises:
-            StaleError: There is no such exchange; another one can be begun.
-            UnauthorizedError: The other side had another code, which was counted once.
+            StaleError: There is no such exchange. The guest can begin another.
+            UnauthorizedError: The guest had a different code. The attempt is counted once.
         """
         if exchange in self._wrong:
             raise _code_rejected_error(self._wrong[exchange])
@@ -118,7 +116,7 @@ class Invitation:
         return secret, plain
 
     def check(self, code: Code, now: float) -> None:
-        """Refuse, and count, a code with other words."""
+        """Reject a code whose words differ, and count the wrong attempt."""
         if not compare_digest(code.words.encode(), self.code.words.encode()):
             raise _code_rejected_error(self.count_wrong(now))
 
@@ -153,7 +151,7 @@ class Invitation:
 
 
 class Invitations:
-    """The codes of this process; for one event loop, lost at a restart."""
+    """The invitation codes of this process, held in memory and used on one event loop."""
 
     def __init__(self) -> None:
         # The oldest comes first.
@@ -173,7 +171,10 @@ class Invitations:
         return made
 
     def get(self, number: int) -> Invitation:
-        """Return the invitation with this number, which may have ended; refuse an unknown one."""
+        """Return the invitation with this number, even if it has expired.
+
+        Raise if it is unknown.
+        """
         found = self._known.get(number)
         if found is None:
             text = f"this node has no code {number}: it has ended, or another node made it"

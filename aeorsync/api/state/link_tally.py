@@ -22,14 +22,14 @@ _EVERY_S: Final = 1.0
 _log = get_logger(__name__)
 
 Note = Callable[[KeyRecord, LinkUse], "Future[None]"]
-"""Counts uses of a link in a commit."""
+"""Stores the usage counts of a link in a commit."""
 
 
 class LinkTally:
     """The link uses that this process has not written yet. Used on a single event loop."""
 
     def __init__(self) -> None:
-        """Begin with none."""
+        """Start with an empty buffer."""
         self._waiting: dict[UUID, tuple[KeyRecord, LinkUse]] = {}
         self._written: dict[UUID, float] = {}
         self._has_some = asyncio.Event()
@@ -37,13 +37,13 @@ class LinkTally:
         self.unfinished = UnfinishedUploads()
 
     async def count(self, key: KeyRecord, use: LinkUse, now: float, note: Note) -> bool:
-        """Count a use of a link; return whether it is its first in this second.
+        """Count a use of a link. Return whether it is the link's first use in this second.
 
         Args:
             key: The link.
             use: How it was used.
             now: Monotonic seconds.
-            note: Writes it.
+            write: Stores the counts.
         """
         if now - self._written.get(key.key_id, -_EVERY_S) < _EVERY_S:
             self._hold(key, use)

@@ -154,17 +154,17 @@ class Node:
     # Maximum hours between garbage collections. 0 disables automatic collection.
     gc_interval: int = 24
     underway: PendingRequests = field(default_factory=PendingRequests)
-    # Fingerprints of signing keys that the cluster had before; see `cluster`.
+    # Fingerprints of the cluster's previous signing keys. See `cluster`.
     formerly: tuple[str, ...] = ()
     # Base URL at which others reach the node; None when it does not know.
     address: str | None = None
-    # Returns a name or address of this machine that others in its network reach.
+    # Returns a name or address at which other machines in the network reach this one.
     nearby: Callable[[], Awaitable[str]] = own_name
     # Joins another cluster; None where no server runs that could restart.
     joiner: Joins | None = None
     # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeers | None = None
-    search: Search | None = None  # finds files; None if that is switched off
+    search: Search | None = None  # the search index; None if search is disabled
     sharing: Sharing = field(default_factory=Sharing)
     # Host names by which root callers reached the node over HTTPS.
     called: set[str] = field(default_factory=set)

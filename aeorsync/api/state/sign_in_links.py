@@ -21,7 +21,7 @@ _CONTEXT: Final = "aeorsync 2026 sign-in link digest v1"
 
 
 class SignInLinks:
-    """The links of this process; for one event loop, lost at a restart."""
+    """The sign-in links of this process, held in memory and used on one event loop."""
 
     def __init__(self) -> None:
         # The oldest comes first.

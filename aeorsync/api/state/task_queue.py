@@ -39,7 +39,7 @@ class TaskControl:
     """Reports the progress of a running task, and asks it to stop. Safe from any thread."""
 
     now: Callable[[], float]  # the monotonic clock
-    began: float = 0.0  # when the present step began, on the monotonic clock
+    began: float = 0.0  # when the current step began, on the monotonic clock
     step: str | None = None
     done: int = 0
     total: int = 0  # units of the whole step; 0 if that is not known
@@ -52,7 +52,7 @@ class TaskControl:
         self.done, self.total = done, total
 
     def cancel(self) -> None:
-        """Make the task end at its next `check`."""
+        """Make the task stop at its next `raise_if_cancelled`."""
         self._cancelled.set()
 
     def check(self) -> None:
@@ -63,12 +63,12 @@ class TaskControl:
 
     @property
     def progress(self) -> float | None:
-        """Share of the present step that is done, 0 to 1."""
+        """The completed fraction of the current step, from 0 to 1."""
         return min(1.0, self.done / self.total) if self.total else None
 
     @property
     def eta_ms(self) -> int | None:
-        """Milliseconds until the present step is done, at its speed so far; None if not known."""
+        """Estimated milliseconds until the current step is done. None if unknown."""
         if not self.total or not self.done:
             return None
         return round((self.now() - self.began) * 1000 * max(0, self.total - self.done) / self.done)

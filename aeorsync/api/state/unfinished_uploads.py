@@ -1,14 +1,14 @@
-"""Counts the bytes that arrived by an upload link and belong to no file.
+"""Counts the bytes that arrived through an upload link and belong to no file.
 
-A node stores an upload while it arrives. If it breaks off or is refused, its bytes stay until
-garbage collection removes them. So a link may have only as many such bytes as its space, and
-`SLACK` more; each counts until garbage collection no longer spares it.
+A node stores an upload while it arrives. If the upload is interrupted or rejected, its bytes stay
+until garbage collection removes them. A link may therefore have only as many such bytes as its
+quota, plus `SLACK_BYTES`. The bytes count until the grace period of garbage collection ends.
 
 Retrying a file stores nothing twice, so it does not count twice: a block is named by the hash of
-the body up to its end. The store is not asked what it holds, or a visitor could learn from a
-refusal whether the node has some content.
+the body up to its end. The store is never queried, because a rejection would then tell a visitor
+whether the node has some content.
 
-The counts are those of this process, and a restart forgets them.
+The counts belong to this process and are lost when it restarts.
 """
 
 from collections import Counter, OrderedDict

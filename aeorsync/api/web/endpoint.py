@@ -73,7 +73,7 @@ class Revisions(Enum):
     ALL = "the present, forks and the past"
 
 
-@dataclass(frozen=True, slots=True, eq=False)  # each request looks for some in a tuple
+@dataclass(frozen=True, slots=True, eq=False)  # compared by identity, which each request does
 class Parameter:
     """A query parameter or header, as described in the OpenAPI document."""
 

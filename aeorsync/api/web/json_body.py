@@ -56,7 +56,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
 
 
 def convert_json(value: object, shape: type[T], place: str = "", *, is_lenient: bool = False) -> T:
-    """Convert already parsed JSON to ``shape``. ``place`` names the enclosing fields."""
+    """Convert already parsed JSON to ``shape``. ``prefix`` names the enclosing fields."""
     try:
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:

@@ -93,7 +93,7 @@ def keepalive_interval(call: Call) -> float:
 class StreamWatcher:
     """Waits for commits and timers on behalf of one stream.
 
-    With ``follows``, the stream continues when the caller's rules change.
+    With ``follows_rules``, the stream continues when the caller's rules change.
     """
 
     def __init__(
