@@ -73,7 +73,10 @@ class LinkTally:
             await bridge.await_result(note(key, use))
         except AeorError as error:  # a node that cannot write still serves its files
             if not self._is_failing:
-                _log.warning("uses of public links wait to be written", reason=error.message)
+                _log.warning(
+                    "could not store the usage counts of public links; they stay buffered",
+                    reason=error.message,
+                )
             self._is_failing = True
             self._hold(key, use)
         else:
