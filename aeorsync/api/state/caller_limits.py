@@ -254,12 +254,12 @@ class WalkLimit:
         if self._has_room(owner):
             self._running[owner] += 1
             return
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._queues.setdefault(owner, deque()).append(turn)
+        waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._queues.setdefault(owner, deque()).append(waiter)
         try:
-            await turn
+            await waiter
         except asyncio.CancelledError:
-            if not turn.cancelled():
+            if not waiter.cancelled():
                 self._leave(owner)  # it had just been granted the slot
             raise
 
@@ -267,30 +267,30 @@ class WalkLimit:
         """End a caller's walk, and grant slots to the next callers in the queue."""
         self._running -= Counter((done,))
         while (owner := next(filter(self._has_room, self._queues), None)) is not None:
-            turns = self._queues.pop(owner)
-            turn = turns.popleft()
-            if turns:
-                self._queues[owner] = turns  # behind all others
-            if not turn.done():
-                turn.set_result(None)
+            waiters = self._queues.pop(owner)
+            waiter = waiters.popleft()
+            if waiters:
+                self._queues[owner] = waiters  # behind all others
+            if not waiter.done():
+                waiter.set_result(None)
                 self._running[owner] += 1
 
 
 async def _cancel_on_disconnect(receive: Receive, work: Awaitable[T]) -> T:
     """Return the result of ``work``, or cancel it if the client disconnects first."""
-    working, leaving = (
+    working, disconnect = (
         asyncio.ensure_future(work),
         asyncio.create_task(_wait_for_disconnect(receive)),
     )
     try:
-        await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
-        if not working.done() and leaving.result():
+        await asyncio.wait((working, disconnect), return_when=asyncio.FIRST_COMPLETED)
+        if not working.done() and disconnect.result():
             raise ClientDisconnect
         return await working
     finally:
         working.cancel()
-        leaving.cancel()
-        await asyncio.gather(working, leaving, return_exceptions=True)
+        disconnect.cancel()
+        await asyncio.gather(working, disconnect, return_exceptions=True)
 
 
 async def _wait_for_disconnect(receive: Receive) -> bool:
