@@ -17,12 +17,12 @@ from aeorsync.runtime import bridge
 class LeaderTracker:
     """This process's view of the leader. Used on a single event loop."""
 
-    def __init__(self, learn: Callable[[], None] | None = None) -> None:
+    def __init__(self, refresh: Callable[[], None] | None = None) -> None:
         """Start as the leader. ``refresh`` loads the changes of other processes, and blocks."""
         self.address: str | None = None  # base URL of the leader; None if it is this process
         # Set when the leader did not respond, since another process may have taken over.
         self.is_doubted = asyncio.Event()
-        self._learn = learn
+        self._learn = refresh
         self._turn = asyncio.Lock()
         self._next: asyncio.Task[None] | None = None  # a query that has not started yet
         self._failure: UnavailableError | None = None
@@ -40,7 +40,7 @@ class LeaderTracker:
         await asyncio.shield(self._next)
 
     async def _query_store(
-        self, learn: Callable[[], None], failure: UnavailableError | None
+        self, refresh: Callable[[], None], failure: UnavailableError | None
     ) -> None:
         async with self._turn:
             self._next = None
@@ -49,7 +49,7 @@ class LeaderTracker:
                 # again.
                 raise self._failure
             try:
-                await bridge.run(learn)
+                await bridge.run(refresh)
             except UnavailableError as error:
                 self._failure = error
                 raise
