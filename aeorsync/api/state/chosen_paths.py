@@ -30,10 +30,10 @@ class DownloadSelections:
         joined = "\0".join(paths).encode()
         self._kept = {key: one for key, one in self._kept.items() if now < one[1]}
         sizes = {key: len(one[0]) + _COST for key, one in self._kept.items()}
-        room = MAX_OWN - len(joined) - _COST
+        free_bytes = MAX_OWN - len(joined) - _COST
         for key in reversed([key for key in sizes if key[0] == owner]):
-            room -= sizes[key]
-            if room < 0:
+            free_bytes -= sizes[key]
+            if free_bytes < 0:
                 del self._kept[key], sizes[key]
         if sum(sizes.values()) + len(joined) > MAX_HELD:
             raise OverloadedError("too many large downloads begin just now; try again in a moment")
