@@ -75,10 +75,10 @@ class ChunkAccess:
 
         Returns the chunks that the same caller is known to have uploaded before.
         """
-        noted = set(ids)
+        recorded = set(ids)
         if access.is_everything:
-            noted &= await self.hidden()
-        return await bridge.run(self._uploaded.note, owner, noted) if noted else noted
+            recorded &= await self.hidden()
+        return await bridge.run(self._uploaded.note, owner, recorded) if recorded else recorded
 
     async def tell(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
@@ -93,9 +93,9 @@ class ChunkAccess:
     async def hidden(self) -> frozenset[bytes]:
         """Return the chunks that only the system namespace holds; only peers may read them."""
         while self._hidden is None:
-            age = self._age
+            generation = self._age
             found = await bridge.run(_system_chunks, self._repository)
-            if age == self._age:
+            if generation == self._age:
                 self._hidden = found
                 return found
         return self._hidden
@@ -132,8 +132,8 @@ def _find_file(
                 path = from_key(key)
                 if not access.may(path, Op.READ):
                     continue
-                sight = visible_versions(decode_entry(data))
-                for version in (sight.winner, *sight.losers):
+                visible = visible_versions(decode_entry(data))
+                for version in (visible.winner, *visible.losers):
                     is_file = version.kind == Kind.FILE and not version.deleted
                     if is_file and identity_of(path, version) == wanted:
                         return path, version
