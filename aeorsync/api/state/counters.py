@@ -87,10 +87,10 @@ class Counters:
         key = word, status // 100
         with self.lock:
             self.requests[key] = self.requests.get(key, 0) + 1
-            spread = self.latency.get(word)
-            if spread is None:
-                spread = self.latency[word] = Histogram(_REQUEST_S)
-            spread.note(seconds)
+            histogram = self.latency.get(word)
+            if histogram is None:
+                histogram = self.latency[word] = Histogram(_REQUEST_S)
+            histogram.note(seconds)
 
     def sizes(self, repository: Repository, wall: WallClock) -> StoreSizes:
         """Return the sizes of the store, which may be some seconds old. Blocking."""
