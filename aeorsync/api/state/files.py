@@ -84,9 +84,9 @@ class Authors:
         return self._all().get(mark) or Author(key_id=f"{mark:08x}")
 
     def _all(self) -> Mapping[int, Author]:
-        age, known = self._known
-        if age != self._age:
-            age = self._age
+        generation, known = self._known
+        if generation != self._age:
+            generation = self._age
             users = {user.user_id: user.username for user in self._accounts.users.all()}
             users[ROOT] = ROOT_NAME
             known = {
@@ -95,7 +95,7 @@ class Authors:
                 )
                 for key in self._accounts.all()
             }
-            self._known = (age, known)
+            self._known = (generation, known)
         return known
 
     def _invalidate_cache(self, _: list[Change]) -> None:
