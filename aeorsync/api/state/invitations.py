@@ -59,10 +59,10 @@ Admit = Callable[[], Coroutine[Any, Any, Admission]]
 class Invitation:
     """An invitation code and its state. Used on a single event loop."""
 
-    def __init__(self, code: Code, terms: InvitationTerms, until: float) -> None:
+    def __init__(self, code: Code, terms: InvitationTerms, expires_at: float) -> None:
         self.code = code
         self.terms = terms
-        self.until = until  # when the code expires, in monotonic seconds
+        self.until = expires_at  # when the code expires, in monotonic seconds
         self.tries = TRIES  # remaining wrong attempts
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
@@ -89,12 +89,12 @@ class Invitation:
             ours = Exchange(self.code, is_host=True, random=randomness.token_bytes)
             return ours.agree(message), ours.message
 
-        secret, answer = await bridge.run(answered)
+        secret, reply = await bridge.run(answered)
         name = randomness.token_hex(16)
         self._secrets[name] = secret
         if len(self._secrets) > _MAX_EXCHANGES:
             del self._secrets[next(iter(self._secrets))]
-        return name, answer
+        return name, reply
 
     def open(self, exchange: str, sealed: bytes, now: float) -> tuple[SharedSecret, bytes]:
         """Return the secret of an exchange, and the plaintext that the guest encrypted with it.
@@ -166,9 +166,9 @@ class Invitations:
         if len(own) >= MAX_OPEN:
             del self._known[own[0]]
         number = next(number for number in count(1) if number not in self._known)
-        made = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFE_S)
-        self._known[number] = made
-        return made
+        invitation = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFE_S)
+        self._known[number] = invitation
+        return invitation
 
     def get(self, number: int) -> Invitation:
         """Return the invitation with this number, even if it has expired.
