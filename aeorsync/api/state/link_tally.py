@@ -36,7 +36,7 @@ class LinkTally:
         self._is_failing = False
         self.unfinished = UnfinishedUploads()
 
-    async def count(self, key: KeyRecord, use: LinkUse, now: float, note: Note) -> bool:
+    async def count(self, key: KeyRecord, use: LinkUse, now: float, write: Note) -> bool:
         """Count a use of a link. Return whether it is the link's first use in this second.
 
         Args:
@@ -51,26 +51,26 @@ class LinkTally:
         self._written = {name: at for name, at in self._written.items() if now - at < _EVERY_S}
         self._written[key.key_id] = now
         _, before = self._waiting.pop(key.key_id, (key, LinkUse()))
-        await self._write(key, before + use, note)
+        await self._write(key, before + use, write)
         return True
 
-    async def keep(self, note: Note) -> None:
+    async def keep(self, write: Note) -> None:
         """Write buffered uses a second after they occur, until cancelled."""
         while True:
             await self._has_some.wait()
             await asyncio.sleep(_EVERY_S)
-            await self.flush(note)
+            await self.flush(write)
 
-    async def flush(self, note: Note) -> None:
+    async def flush(self, write: Note) -> None:
         """Write all buffered uses."""
         self._has_some.clear()
         for key_id in list(self._waiting):
             if due := self._waiting.pop(key_id, None):
-                await self._write(*due, note)
+                await self._write(*due, write)
 
-    async def _write(self, key: KeyRecord, use: LinkUse, note: Note) -> None:
+    async def _write(self, key: KeyRecord, use: LinkUse, write: Note) -> None:
         try:
-            await bridge.await_result(note(key, use))
+            await bridge.await_result(write(key, use))
         except AeorError as error:  # a node that cannot write still serves its files
             if not self._is_failing:
                 _log.warning(
