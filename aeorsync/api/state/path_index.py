@@ -80,9 +80,9 @@ class PathIndex(Generic[T]):
             self._last_visited = paths[-1] if len(paths) == count else ""
             return self._entries(paths)
 
-    def cost_of(self, payer: bytes) -> int:
+    def cost_of(self, quota_account: bytes) -> int:
         """Return the total cost of the entries of a caller."""
-        return self._costs[payer]
+        return self._costs[quota_account]
 
     def put(self, entry: IndexEntry[T]) -> None:
         """Add an entry, or replace the one with its name."""
