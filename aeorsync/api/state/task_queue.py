@@ -93,10 +93,10 @@ class TaskQueue:
         self._ended: tuple[str, dict[str, Any]] | None = None
 
     def open(
-        self, book: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
+        self, store: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
     ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
-        self._book, self._cron, self._wall, self._on_change = book, cron, wall, on_change
+        self._book, self._cron, self._wall, self._on_change = store, cron, wall, on_change
 
     @property
     def _open(self) -> tuple[TaskStore, WallClock]:
@@ -113,9 +113,9 @@ class TaskQueue:
 
     async def update_schedule(self, change: Callable[[ScheduleStore], T]) -> T:
         """Update the schedule. The change is durable on return."""
-        timetable = self.schedule
+        schedule = self.schedule
         async with self._lock:
-            return await bridge.run(change, timetable)
+            return await bridge.run(change, schedule)
 
     def all(self) -> list[Task]:
         """Return all tasks, newest first."""
@@ -136,9 +136,9 @@ class TaskQueue:
             ConflictError: Too many tasks wait.
             UnavailableError: The node runs no tasks now.
         """
-        book, wall = self._open
+        store, wall = self._open
         async with self._lock:
-            task = await bridge.run(book.add, task_type, args, wall.now_ms(), cron)
+            task = await bridge.run(store.add, task_type, args, wall.now_ms(), cron)
         self._on_change(task)
         self._wake.set()
         return task
@@ -161,12 +161,12 @@ class TaskQueue:
 
         Fails if a record cannot be written, and resumes at that point when it is called again.
         """
-        book, _ = self._open
+        store, _ = self._open
         while True:
             if self._ended is not None:
                 await self._change(self._ended[0], **self._ended[1])
                 self._ended = None
-            waiting = [task for task in reversed(book.all()) if task.status == "pending"]
+            waiting = [task for task in reversed(store.all()) if task.status == "pending"]
             if waiting:
                 await self._run_task(waiting[0], run)
             else:
@@ -188,13 +188,13 @@ class TaskQueue:
 
     async def _change(self, task_id: str, **changes: Any) -> Task:  # noqa: ANN401 - of Task
         """Change a task unless it has ended, and return it."""
-        book, _ = self._open
+        store, _ = self._open
         async with self._lock:
-            task = book.get(task_id)
+            task = store.get(task_id)
             if not task.is_open:
                 return task
             changed = msgspec.structs.replace(task, **changes)
-            await bridge.run(book.save, changed)
+            await bridge.run(store.save, changed)
         self._on_change(changed)
         return changed
 
