@@ -80,9 +80,9 @@ class UploadMeter:
     def add(self, data: bytes) -> None:
         """Count the next bytes before they are stored; raises `TooLargeError` for too many."""
         rest = memoryview(data)
-        while len(rest) >= (lacking := _BLOCK - self._partial):
-            self._hash.update(rest[:lacking])
-            name, rest = self._hash.digest(), rest[lacking:]
+        while len(rest) >= (needed := _BLOCK - self._partial):
+            self._hash.update(rest[:needed])
+            name, rest = self._hash.digest(), rest[needed:]
             if not self._uploads.release(self._link, name):
                 self._require_room(_BLOCK)
             self._uploads.charge(self._link, name, _BLOCK, self._wall.now_ms())
