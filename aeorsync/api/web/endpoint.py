@@ -147,20 +147,20 @@ class Call:
         """Decode JSON that came with the request; see `json_body.parse_body`."""
         return parse_body(data, shape, is_lenient=self.is_from_node)
 
-    async def bytes(self, limit: int, take: Callable[[int], object] | None = None) -> bytes:
+    async def bytes(self, limit: int, reserve: Callable[[int], object] | None = None) -> bytes:
         """Read the whole body, which may have at most ``limit`` bytes.
 
-        ``take`` is called with the length of each piece before the piece is buffered, and raises
+        ``reserve`` is called with the length of each piece before the piece is buffered, and raises
         to reject it. By default, the memory is reserved from `share`.
         """
-        stated = self.request.headers.get("content-length", "")
-        if stated.isdecimal() and int(stated) > limit:
+        content_length = self.request.headers.get("content-length", "")
+        if content_length.isdecimal() and int(content_length) > limit:
             raise TooLargeError(f"the body is over {limit} bytes")
         data = bytearray()
-        hold = take or self.share.take
+        reserve_piece = reserve or self.share.take
         try:
             async for piece in self.request.stream():
-                hold(len(piece))
+                reserve_piece(len(piece))
                 data += piece
                 if len(data) > limit:
                     raise TooLargeError(f"the body is over {limit} bytes")
@@ -187,8 +187,8 @@ class Call:
                 once, including in the writer thread.
             blocks: Whether ``begin`` is slow and must run in a thread.
         """
-        kept = None if self.idempotency is None else self.idempotency.response_to_commit(reply)
-        intent = msgspec.structs.replace(self.intent, answer=kept)
+        stored = None if self.idempotency is None else self.idempotency.response_to_commit(reply)
+        intent = msgspec.structs.replace(self.intent, answer=stored)
         future = await bridge.run(begin, intent) if blocks else begin(intent)
         return reply(await bridge.await_result(future))
 
