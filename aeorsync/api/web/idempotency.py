@@ -66,9 +66,9 @@ class IdempotentRequest:
         self._is_kept = False
         self._is_repeat = REPEAT_HEADER.lower().encode() in fields
         self._hasher = blake3(scope["method"].encode())
-        given = fields.get(ID_HEADER.lower().encode())
-        if given is not None:
-            self.name(_read_id(given))
+        header_value = fields.get(ID_HEADER.lower().encode())
+        if header_value is not None:
+            self.name(_read_id(header_value))
             digested = {"Content-Type", *header_names} - _WAIT_HEADERS
             names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
@@ -153,10 +153,10 @@ class IdempotentRequest:
         """
         if self._digest and not self._is_kept:
             record = await bridge.run(self._record, response)
-            kept = StoredResponse(self._key.name, lambda _: record, self._holds)
-            keeping = self._node.repository.commit(lambda _: None, Intent(answer=kept))
+            to_store = StoredResponse(self._key.name, lambda _: record, self._holds)
+            storing = self._node.repository.commit(lambda _: None, Intent(answer=to_store))
             with suppress(AeorError):
-                await bridge.await_result(keeping)
+                await bridge.await_result(storing)
 
     def step_key(self, label: str) -> ResponseKey | None:
         """Return the storage key for a step's result, or None if there is no idempotency key."""
@@ -175,8 +175,8 @@ class IdempotentRequest:
         }
         now_ms = self._node.wall.now_ms()
         body = bytes(response.body)
-        answer = Answer(now_ms, self._digest, response.status_code, fields, body)
-        return self._key.seal(answer, randomness.token_bytes(NONCE_SIZE))
+        stored = Answer(now_ms, self._digest, response.status_code, fields, body)
+        return self._key.seal(stored, randomness.token_bytes(NONCE_SIZE))
 
 
 def find_stored_response(node: Node, key: ResponseKey) -> Answer | None:
@@ -190,9 +190,9 @@ def response_of(stored: Answer) -> Response:
     return Response(stored.body, stored.status, stored.fields)
 
 
-def _read_id(given: bytes) -> str:
+def _read_id(header_value: bytes) -> str:
     """Return the idempotency key in a header. The IETF draft allows it to be quoted."""
-    text = given.decode("latin-1").strip()
+    text = header_value.decode("latin-1").strip()
     if len(text) > 1 and text[0] == text[-1] == '"':
         text = text[1:-1]
     if not (0 < len(text) <= MAX_ID and text.isascii() and text.isprintable()):
