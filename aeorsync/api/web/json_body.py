@@ -55,29 +55,29 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     return found
 
 
-def convert_json(value: object, shape: type[T], place: str = "", *, is_lenient: bool = False) -> T:
+def convert_json(value: object, shape: type[T], prefix: str = "", *, is_lenient: bool = False) -> T:
     """Convert already parsed JSON to ``shape``. ``prefix`` names the enclosing fields."""
     try:
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:
-        return _convert_again(value, shape, error, place, is_lenient=is_lenient)
+        return _convert_again(value, shape, error, prefix, is_lenient=is_lenient)
 
 
 def _convert_again(
     value: object,
     shape: type[T],
     error: msgspec.ValidationError,
-    place: str = "",
+    prefix: str = "",
     *,
     is_lenient: bool,
 ) -> T:
     """Retry the conversion without unknown fields if allowed. Otherwise raise an error."""
-    found = _find_unknown_fields(value, inspect.type_info(shape), place)
+    found = _find_unknown_fields(value, inspect.type_info(shape), prefix)
     unknown = list(found if is_lenient else islice(found, 1))
     if unknown and is_lenient:
         for one in unknown:
             del one.fields[one.name]
-        return convert_json(value, shape, place)
+        return convert_json(value, shape, prefix)
     for one in unknown:
         known = [one.place + name for name in one.known]
         name = f"{one.place}{one.name}"
@@ -88,24 +88,24 @@ def _convert_again(
 
 
 def _find_unknown_fields(
-    value: object, shape: inspect.Type, place: str
+    value: object, shape: inspect.Type, prefix: str
 ) -> Iterator[_UnknownField]:
     """Find the fields that a type does not have, at any depth."""
     if isinstance(shape, inspect.StructType):
-        yield from _find_unknown_in_struct(value, shape, place)
+        yield from _find_unknown_in_struct(value, shape, prefix)
     elif isinstance(shape, inspect.UnionType):
         for one in shape.types:
-            yield from _find_unknown_fields(value, one, place)
+            yield from _find_unknown_fields(value, one, prefix)
     elif isinstance(shape, inspect.DictType) and isinstance(value, dict):
         for one in value.values():
-            yield from _find_unknown_fields(one, shape.value_type, place)
+            yield from _find_unknown_fields(one, shape.value_type, prefix)
     elif isinstance(shape, inspect.CollectionType) and isinstance(value, list):
         for one in value:
-            yield from _find_unknown_fields(one, shape.item_type, place)
+            yield from _find_unknown_fields(one, shape.item_type, prefix)
 
 
 def _find_unknown_in_struct(
-    value: object, shape: inspect.StructType, place: str
+    value: object, shape: inspect.StructType, prefix: str
 ) -> Iterator[_UnknownField]:
     fields: dict[str, Any] = value if isinstance(value, dict) else {}
     known = {field.encode_name: field.type for field in shape.fields}
@@ -113,9 +113,9 @@ def _find_unknown_in_struct(
         if name == shape.tag_field:
             continue
         if name in known:
-            yield from _find_unknown_fields(inner, known[name], f"{place}{name}.")
+            yield from _find_unknown_fields(inner, known[name], f"{prefix}{name}.")
         else:
-            yield _UnknownField(fields, name, place, list(known))
+            yield _UnknownField(fields, name, prefix, list(known))
 
 
 def _load(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = None) -> object:
@@ -138,6 +138,6 @@ def _unique_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 def _not_json(data: bytes, error: Exception) -> BadRequestError:
     try:
         decode_text(data)
-    except BadRequestError as unclear:
-        return BadRequestError(f"the body is not JSON: {unclear.message}")
+    except BadRequestError as encoding_error:
+        return BadRequestError(f"the body is not JSON: {encoding_error.message}")
     return BadRequestError(f"the body is not JSON: {error}")
