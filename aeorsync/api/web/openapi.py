@@ -237,10 +237,10 @@ def describe(
     """Return the schema of each type, and the components that the schemas refer to by name."""
     kinds = sorted({*requests, *response_types}, key=str)
     found, components = msgspec.json.schema_components(kinds, ref_template=_REF)
-    sent = {one.cls for kind in requests for one in _structs(inspect.type_info(kind))}
+    request_structs = {one.cls for kind in requests for one in _structs(inspect.type_info(kind))}
     for kind in kinds:
         for one in _structs(inspect.type_info(kind)):
-            _complete_schema(components[one.cls.__name__], one, is_request=one.cls in sent)
+            _complete_schema(components[one.cls.__name__], one, is_request=one.cls in request_structs)
     return dict(zip(kinds, found, strict=True)), components
 
 
