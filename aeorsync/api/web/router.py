@@ -61,7 +61,7 @@ class Router:
             MethodError: A route matches the path, but not the method.
         """
         allowed: set[str] = set()
-        short: Match | None = None
+        head_fallback: Match | None = None
         for rows in self._matching_routes(raw):
             match = rows.get(method)
             if match is not None and _has_required_parameter(match.endpoint, query):
@@ -69,10 +69,10 @@ class Router:
             allowed.update(rows)
             read = rows.get("GET")
             if read is not None and set(read.endpoint.media) <= _SHORT:
-                short = short or read
+                head_fallback = head_fallback or read
                 allowed.add("HEAD")
-        if short is not None and method == "HEAD":
-            return short
+        if head_fallback is not None and method == "HEAD":
+            return head_fallback
         if allowed:
             raise MethodError(method, allowed)
         raise RouteError("no such endpoint")
