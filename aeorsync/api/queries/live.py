@@ -100,7 +100,7 @@ async def _stream(
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
-        watch = StreamWatcher(call, listener, follows=True)
+        watch = StreamWatcher(call, listener, follows_rules=True)
         client = _Client(call.node, question, call.share.owner)
         for event in await bridge.run(client.begin, last):
             yield event

@@ -54,19 +54,19 @@ AppStatus.disable_automatic_graceful_drain()  # type: ignore[no-untyped-call]
 class EventStream(EventSourceResponse):
     """Sends the events of a generator, and closes it as soon as the stream ends."""
 
-    def __init__(self, events: AsyncGenerator[bytes, None], pulse_s: float = 0) -> None:
-        super().__init__(events, headers={PULSE: str(pulse_s)} if pulse_s else None, ping=0)
+    def __init__(self, events: AsyncGenerator[bytes, None], keepalive_s: float = 0) -> None:
+        super().__init__(events, headers={PULSE: str(keepalive_s)} if keepalive_s else None, ping=0)
         del self.headers["Connection"]  # the server decides whether the connection stays
 
 
-def format_event(kind: str, data: bytes, mark: str) -> bytes:
+def format_event(kind: str, data: bytes, position: str) -> bytes:
     """Serialize an event: one line of JSON, and the feed position that follows it."""
-    return ServerSentEvent(data.decode(), event=kind, id=mark, sep="\n").encode()
+    return ServerSentEvent(data.decode(), event=kind, id=position, sep="\n").encode()
 
 
-def format_position(mark: str) -> bytes:
+def format_position(position: str) -> bytes:
     """Return a keepalive comment that advances the client's position in the feed."""
-    return ServerSentEvent(comment="ping", id=mark, sep="\n").encode()
+    return ServerSentEvent(comment="ping", id=position, sep="\n").encode()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,10 +97,10 @@ class StreamWatcher:
     """
 
     def __init__(
-        self, call: Call, listener: Listener[Committed], *, follows: bool = False
+        self, call: Call, listener: Listener[Committed], *, follows_rules: bool = False
     ) -> None:
         self.access = call.caller.access  # what the caller may do, as of the last check
-        self._follows = follows
+        self._follows = follows_rules
         self._call = call
         self._listener = listener
         self._clock = asyncio.get_running_loop().time
@@ -132,12 +132,12 @@ class StreamWatcher:
             self._next_check = self._slot(now + CHECK_S)
             if not await self._is_still_authorized():
                 return None
-        beat = pulse = None
+        heartbeat = keepalive = None
         if now >= self._next_beat:
-            beat, self._next_beat = self._beat(now - self._next_beat), self._slot(now + BEAT_S)
+            heartbeat, self._next_beat = self._beat(now - self._next_beat), self._slot(now + BEAT_S)
         if now >= self._next_pulse:
-            pulse, self._next_pulse = EMPTY, self._slot(now + self._pulse_s)
-        return StreamWakeup(batch, beat, pulse)
+            keepalive, self._next_pulse = EMPTY, self._slot(now + self._pulse_s)
+        return StreamWakeup(batch, heartbeat, keepalive)
 
     async def may_send(self) -> bool:
         """Whether data read since the last wakeup may be sent.
@@ -148,12 +148,12 @@ class StreamWatcher:
         return not self._listener.lagged or await self._is_still_authorized()
 
     async def _is_still_authorized(self) -> bool:
-        was = self.access
+        previous = self.access
         try:
             self.access = (await self._call.request.scope["recheck"]()).access
         except AeorError:
             return False
-        return self._follows or self.access.digest == was.digest
+        return self._follows or self.access.digest == previous.digest
 
     def _beat(self, late_s: float) -> Heartbeat:
         node = self._call.node
