@@ -45,11 +45,11 @@ class Steps(Generic[T]):
         now_ms = call.node.wall.now_ms()
 
         def record(result: T) -> bytes:
-            answer = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
-            return key.seal(answer, randomness.token_bytes(NONCE_SIZE))
+            stored = Answer(now_ms, b"", 0, {}, msgspec.msgpack.encode(result))
+            return key.seal(stored, randomness.token_bytes(NONCE_SIZE))
 
-        kept = StoredResponse(key.name, record, lambda old: key.open(old, now_ms) is not None)
-        return call.node.tree.commit(operation, msgspec.structs.replace(call.intent, answer=kept))
+        to_store = StoredResponse(key.name, record, lambda old: key.open(old, now_ms) is not None)
+        return call.node.tree.commit(operation, msgspec.structs.replace(call.intent, answer=to_store))
 
     def replay(self, label: str) -> "Future[T]":
         """Return a finished step's result through a commit, so replication can be awaited."""
