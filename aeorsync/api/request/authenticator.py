@@ -176,11 +176,11 @@ class Authenticator:
             raise _no_bearer()
         token = RefreshToken.parse(text)
         chains, now = self.node.accounts.chains, self.node.wall.now_ms()
-        age, session = self._cache.cookies.get(text, (-1, None))
-        if age != self._age:
-            age = self._age
+        generation, session = self._cache.cookies.get(text, (-1, None))
+        if generation != self._age:
+            generation = self._age
             session = await bridge.run(chains.get, token)
-            _add_to_cache(self._cache.cookies, text, (age, session))
+            _add_to_cache(self._cache.cookies, text, (generation, session))
         if (
             session is None
             or not session.in_browser
@@ -239,22 +239,22 @@ class Authenticator:
         """Whether the login session that a token belongs to was revoked."""
         if session is None:
             return False
-        age, is_revoked = self._cache.login_sessions.get(session, (-1, False))
-        if age != self._age:
-            age = self._age
+        generation, is_revoked = self._cache.login_sessions.get(session, (-1, False))
+        if generation != self._age:
+            generation = self._age
             is_revoked = await bridge.run(self.node.accounts.chains.is_revoked, key_id, session)
-            _add_to_cache(self._cache.login_sessions, session, (age, is_revoked))
+            _add_to_cache(self._cache.login_sessions, session, (generation, is_revoked))
         return is_revoked
 
-    def _look_up(self, age: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
+    def _look_up(self, generation: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
         record = find()
         try:
             access = None if record is None else self.node.accounts.access(record)
         except BadRequestError:
-            return _CachedKey(age, record, None)
+            return _CachedKey(generation, record, None)
         if record is None or access is None:
-            return _CachedKey(age, None, None)  # a key whose user was deleted counts as revoked
-        return _CachedKey(age, record, access, self.node.accounts.find_ancestor_key_id(record))
+            return _CachedKey(generation, None, None)  # a key whose user was deleted counts as revoked
+        return _CachedKey(generation, record, access, self.node.accounts.find_ancestor_key_id(record))
 
     def _claims(self, token: str) -> Claims:
         now = self.node.wall.now_ms() // 1000
@@ -328,8 +328,8 @@ def _is_loopback(url: str) -> bool:
         return False
 
 
-def _add_to_cache(memory: dict[Any, T], key: object, value: T) -> None:
-    memory.pop(key, None)
-    memory[key] = value
-    if len(memory) > MAX_CACHED:
-        memory.pop(next(iter(memory)), None)
+def _add_to_cache(cache: dict[Any, T], key: object, value: T) -> None:
+    cache.pop(key, None)
+    cache[key] = value
+    if len(cache) > MAX_CACHED:
+        cache.pop(next(iter(cache)), None)
