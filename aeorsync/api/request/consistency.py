@@ -111,14 +111,14 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
         path = call.path if call.request.scope["path_prefix"] == b"/files/" else None
     timeout_s = _timeout(call, guarantees)
     await guarantees.catch_up(path, timeout_s)
-    refusal: AeorError | None = None
+    read_error: AeorError | None = None
     try:
         yield
     except AeorError as error:  # "not found" is also a read result
-        refusal = error
+        read_error = error
     await guarantees.wait_for_majority(path, timeout_s)
-    if refusal is not None:
-        raise refusal
+    if read_error is not None:
+        raise read_error
 
 
 def _level(call: Call) -> Level | None:
