@@ -65,9 +65,9 @@ _MAX_ID = len(str(1 << 63))
 
 def format_cookie(scope: Scope, token: str) -> str:
     """Return the ``Set-Cookie`` value that stores a token. An empty token clears the cookie."""
-    name, life = _cookie_name(scope), COOKIE_LIFE_S if token else 0
+    name, lifetime = _cookie_name(scope), COOKIE_LIFE_S if token else 0
     secure = "; Secure" if _scheme(scope) == "https" else ""
-    return f"{name}={token}; Path=/; Max-Age={life}; HttpOnly; SameSite=Strict{secure}"
+    return f"{name}={token}; Path=/; Max-Age={lifetime}; HttpOnly; SameSite=Strict{secure}"
 
 
 def find_token(scope: Scope) -> str | None:
@@ -141,8 +141,8 @@ def _is_from_own_page(scope: Scope) -> bool | None:
 def _is_same(origin: SplitResult | None, host: SplitResult | None) -> bool:
     if origin is None or host is None or not origin.hostname:
         return False
-    usual = _PORTS.get(origin.scheme)
-    return (origin.hostname, origin.port or usual) == (host.hostname, host.port or usual)
+    default_port = _PORTS.get(origin.scheme)
+    return (origin.hostname, origin.port or default_port) == (host.hostname, host.port or default_port)
 
 
 def _split(url: bytes) -> SplitResult | None:
@@ -223,12 +223,12 @@ def caller_certificate(scope: Scope) -> int | None:
     return None
 
 
-def record_host(scope: Scope, called: set[str]) -> None:
+def record_host(scope: Scope, seen_hosts: set[str]) -> None:
     """Record the host name or address that a request used, up to `MAX_HOSTS` hosts."""
     hosts = (value for name, value in scope["headers"] if name == b"host")
     host = _HOST.match(next(hosts, b"").decode("latin-1"))
-    if host and len(called) < MAX_HOSTS:
-        called.add((host[1] or host[2]).lower())
+    if host and len(seen_hosts) < MAX_HOSTS:
+        seen_hosts.add((host[1] or host[2]).lower())
 
 
 def parse_id(text: str) -> int:
