@@ -55,10 +55,10 @@ class Paging:
     limit: int
 
     @classmethod
-    def read(cls, query: Query, rows: int = ROWS, most: int = MAX_PAGE) -> Self:
+    def read(cls, query: Query, rows: int = ROWS, max_rows: int = MAX_PAGE) -> Self:
         """Parse the parameters. The limit defaults to ``rows`` and is capped at ``max_rows``."""
         limit = query.integer("limit", 1) or rows
-        return cls(query.text("after") or "", min(limit, most))
+        return cls(query.text("after") or "", min(limit, max_rows))
 
     @property
     def key(self) -> bytes:
@@ -86,19 +86,19 @@ def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L
     page, last = paging.take_page(
         (row for row in rows if row[0] > paging.after), lambda row: row[0]
     )
-    chosen: Any = [items[at] for _, at in page]
+    page_items: Any = [items[at] for _, at in page]
     if isinstance(reply, list):
-        return json_response(chosen)
-    return json_response(msgspec.structs.replace(reply, items=chosen, next=last))
+        return json_response(page_items)
+    return json_response(msgspec.structs.replace(reply, items=page_items, next=last))
 
 
 class _LongWalkError(Exception):
     """A page needs more rows than may be read without queuing for a walk slot."""
 
 
-def limit_rows(rows: Iterator[T], most: int) -> Iterator[T]:
+def limit_rows(rows: Iterator[T], max_rows: int) -> Iterator[T]:
     """Yield up to ``max_rows`` rows. Reading more makes `page_response` defer the page."""
-    yield from islice(rows, most)
+    yield from islice(rows, max_rows)
     if next(rows, None) is not None:
         raise _LongWalkError
 
@@ -107,8 +107,8 @@ def page_response(
     node: Node,
     view: View,
     page: Callable[[View, int | None], object],
-    most: int,
-    asker: tuple[Share, Access],
+    max_rows: int,
+    requester: tuple[Share, Access],
 ) -> Response:
     """Return the response for a page. Blocking.
 
@@ -122,24 +122,24 @@ def page_response(
         max_rows: Maximum number of rows to read immediately, for a caller with a light load.
         requester: The request's memory reservation and the caller's permissions.
     """
-    share, access = asker
+    memory, access = requester
     try:
-        with node.limits.walks.inline_row_limit(share.owner, access, most) as rows:
+        with node.limits.walks.inline_row_limit(memory.owner, access, max_rows) as rows:
             reply = json_response(page(view, rows))
     except _LongWalkError:
-        return _DeferredPage(node, lambda view: page(view, None), share)
-    share.take(len(reply.body))
+        return _DeferredPage(node, lambda view: page(view, None), memory)
+    memory.take(len(reply.body))
     return reply
 
 
 class _DeferredPage(Response):
     """A response that queues for a long tree walk before it builds its page."""
 
-    def __init__(self, node: Node, make: Callable[[View], object], share: Share) -> None:
+    def __init__(self, node: Node, make: Callable[[View], object], memory: Share) -> None:
         super().__init__()
         self._node = node
         self._make = make
-        self._share = share
+        self._share = memory
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Wait for a walk slot, build the page, and send it."""
