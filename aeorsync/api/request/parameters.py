@@ -88,13 +88,13 @@ class Query:
             raise BadRequestError(f"{name} must be true or false")
         return _FLAGS[text]
 
-    def integer(self, name: str, least: int, default: int | None = None) -> int | None:
-        """Return an integer of at least ``least``, or the default if it is missing or empty."""
+    def integer(self, name: str, minimum: int, default: int | None = None) -> int | None:
+        """Return an integer of at least ``minimum``, or the default if it is missing or empty."""
         text = self.text(name)
         if not text:
             return default
-        if not _WHOLE.match(text) or int(text) < least:
-            raise BadRequestError(f"{name} must be a whole number of at least {least}")
+        if not _WHOLE.match(text) or int(text) < minimum:
+            raise BadRequestError(f"{name} must be a whole number of at least {minimum}")
         return int(text)
 
     def choice(self, name: str, words: Collection[str], default: str) -> str:

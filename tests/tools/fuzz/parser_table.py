@@ -615,7 +615,7 @@ def cursor_or_refusal(found: object) -> Any:
 def query(data: bytes) -> object:
     found = parameters.Query(data)
     for name in ("a", "path", "depth"):
-        for read in (found.text, found.flag, partial(found.integer, least=0)):
+        for read in (found.text, found.flag, partial(found.integer, minimum=0)):
             try:
                 read(name)
             except AeorError:
