@@ -50,8 +50,8 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     fork, snapshot, root = query.text("fork"), query.text("snapshot"), _root(query)
     _check_revision_supported(endpoint.sees, query, root)
     if fork:
-        chosen = await bridge.run(find_fork, call.node, fork)
-        return replace(call, node=in_fork(call.node, chosen))
+        found = await bridge.run(find_fork, call.node, fork)
+        return replace(call, node=in_fork(call.node, found))
     if snapshot or root:
         trees = await bridge.run(
             _find_past_trees, call.node, snapshot, root, permissions.positions_of(call)
@@ -61,13 +61,13 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     return call
 
 
-def _check_revision_supported(sees: Revisions, query: Query, root: str | None) -> None:
+def _check_revision_supported(served: Revisions, query: Query, root: str | None) -> None:
     """Reject a revision that the endpoint does not serve, rather than ignoring it."""
     is_fork, is_past = bool(query.text("fork")), bool(query.text("snapshot") or root)
-    if is_fork and sees is Revisions.PRESENT:
+    if is_fork and served is Revisions.PRESENT:
         raise BadRequestError("this cannot be done in a fork; nothing was changed")
-    if sees is not Revisions.ALL and (
-        is_past or (sees is Revisions.FORKS and query.text("version"))
+    if served is not Revisions.ALL and (
+        is_past or (served is Revisions.FORKS and query.text("version"))
     ):
         raise BadRequestError("this cannot be done in the past; nothing was changed")
     if is_fork and is_past:
