@@ -259,7 +259,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         raise ConflictError(f"this code is for a node: {command}")
 
     async def make() -> Admission:
-        kept = await bridge.run(_keys_visible_to_inviter, node, terms)
+        keys = await bridge.run(_keys_visible_to_inviter, node, terms)
         name = _name(guest.name)
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
@@ -267,7 +267,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
                 node.signing_key, ROOT, issued=now, expires=now + _NODE_LIFE_S, key_id=terms.maker
             )
             return Admission(name, token, None)
-        text, record = new_key(_record(node, terms, _unused_label(name, kept)))
+        text, record = new_key(_record(node, terms, _unused_label(name, keys)))
         by = Intent(author=dots.NOBODY if terms.maker is None else dots.mark_of(terms.maker))
         adding = await bridge.run(node.accounts.add, record, terms.maker, by)
         made = await bridge.await_result(adding)
@@ -289,11 +289,11 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
     now = node.wall.now_ms()
     known: Sequence[KeyRecord] = node.accounts.all()
     if terms.maker is not None:
-        maker = node.accounts.by_id(terms.maker)
-        if maker is None or not maker.usable(now):
+        inviter = node.accounts.by_id(terms.maker)
+        if inviter is None or not inviter.usable(now):
             raise UnauthorizedError("the key that this code was made with has ended")
-        if maker.user_id != ROOT or maker.is_limited:
-            known = own_keys(node, Caller(maker.user_id, key_id=maker.key_id)).records
+        if inviter.user_id != ROOT or inviter.is_limited:
+            known = own_keys(node, Caller(inviter.user_id, key_id=inviter.key_id)).records
     return [one for one in known if one.usable(now)]
 
 
@@ -329,9 +329,9 @@ def _name(requested: str) -> str:
     return shown.strip()[: delegation.MAX_LABEL - 8] or _UNNAMED
 
 
-def _unused_label(name: str, kept: Iterable[KeyRecord]) -> str:
+def _unused_label(name: str, keys: Iterable[KeyRecord]) -> str:
     """Return a label that none of the keys has: ``laptop``, then ``laptop 2`` and so on."""
-    taken, number = {one.label for one in kept}, 1
+    taken, number = {one.label for one in keys}, 1
     label = name
     while label in taken:
         number += 1
@@ -347,14 +347,14 @@ def _find_invitation(call: Call) -> Invitation:
     return call.node.invitations.get(int(text))
 
 
-async def _reachable_url(call: Call, given: str | None) -> str:
+async def _reachable_url(call: Call, address: str | None) -> str:
     """Return the URL at which another machine reaches this node."""
-    asked = base_url(call.request.scope)
-    if given is not None:
-        return parse_address(expand_address(given, asked.partition(":")[0]))
-    if not asked.partition("://")[2].startswith(_LOOPBACK):
-        return asked
-    return call.node.address or replace_host(asked, await call.node.nearby())
+    request_url = base_url(call.request.scope)
+    if address is not None:
+        return parse_address(expand_address(address, request_url.partition(":")[0]))
+    if not request_url.partition("://")[2].startswith(_LOOPBACK):
+        return request_url
+    return call.node.address or replace_host(request_url, await call.node.nearby())
 
 
 def _guest_command(url: str, made: Invitation) -> str:
