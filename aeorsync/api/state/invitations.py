@@ -85,11 +85,11 @@ class Invitation:
         if not self.is_open(now):
             raise _code_ended_error()
 
-        def answered() -> tuple[SharedSecret, bytes]:
+        def agree_on_secret() -> tuple[SharedSecret, bytes]:
             ours = Exchange(self.code, is_host=True, random=randomness.token_bytes)
             return ours.agree(message), ours.message
 
-        secret, reply = await bridge.run(answered)
+        secret, reply = await bridge.run(agree_on_secret)
         name = randomness.token_hex(16)
         self._secrets[name] = secret
         if len(self._secrets) > _MAX_EXCHANGES:
