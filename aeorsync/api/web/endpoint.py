@@ -315,13 +315,13 @@ class Routes(list[Endpoint]):
         the JSON response, for a handler that does not return `Json`.
         """
 
-        def declared(handler: HandlerT) -> HandlerT:
+        def register(handler: HandlerT) -> HandlerT:
             about = summary or (getdoc(handler) or "").partition("\n")[0]
             kind = reply or _response_types(get_annotations(handler).get("return"))
             self.append(Endpoint(method, path, handler, about, reply=kind, **options))
             return handler
 
-        return declared
+        return register
 
 
 def _response_types(returned: object) -> object:
