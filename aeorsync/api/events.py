@@ -318,7 +318,7 @@ class _Reader:
 
     def bulletins(self) -> list[bytes]:
         """Return the transient events since the last call that the client may receive."""
-        found = self._node.bulletins.after(self._bulletin)
+        found = self._node.bulletins.events_after(self._bulletin)
         self._bulletin = self._node.bulletins.number
         return [
             self._format(one.kind, one.at_ms, one.payload)

@@ -61,7 +61,7 @@ class TransientEvents:
         self.number += 1
         self._events.append(TransientEvent(self.number, kind, at_ms, payload))
 
-    def after(self, number: int) -> list[TransientEvent]:
+    def events_after(self, number: int) -> list[TransientEvent]:
         """Return the events after a number, oldest first."""
         if number >= self.number:
             return []
