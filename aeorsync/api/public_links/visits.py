@@ -202,7 +202,7 @@ async def count_download(visit: Visit) -> None:
     use, note = LinkUse(downloads=1, last_used_at=node.wall.now_ms()), node.note_link_use
     if visit.link.downloads is not None:
         await bridge.await_result(note(key, use))
-    elif not await node.limits.link_tally.count(key, use, node.wall.monotonic(), note):
+    elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), note):
         return
     publish_link_use(visit, "download", visit.path)
 

@@ -75,7 +75,7 @@ class Limits:
         # Requests to join by address, in a minute and in an hour.
         self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
         self.link_passwords = LinkPasswords()
-        self.link_tally = LinkTally()
+        self.link_usage = LinkTally()
         self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
         self.walks = WalkLimit()
 
