@@ -156,7 +156,7 @@ def test_malformed_batch_body_is_rejected(common: Browser, name: str) -> None:
 
 def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browser) -> None:
     budget = call.here.node.limits.budget
-    left, budget.left = budget.left, 1000
+    left, budget.available = budget.available, 1000
     body = framed(b"x" * 5000)
     for reply in (
         call("POST", "/blobs/chunks", content=body, headers=FRAMES),
@@ -165,10 +165,10 @@ def test_upload_over_the_memory_budget_returns_429_with_retry_after(call: Browse
     ):
         assert (reply.status_code, reply.json()["retryable"]) == (429, True)
         assert reply.headers["retry-after"] == "1"
-    assert budget.left == 1000
-    budget.left = left
+    assert budget.available == 1000
+    budget.available = left
     assert call("POST", "/blobs/chunks", content=body, headers=FRAMES).status_code == 200
-    assert budget.left == left
+    assert budget.available == left
 
 
 def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Browser) -> None:
@@ -177,10 +177,10 @@ def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Brow
             yield piece
 
     budget = call.here.node.limits.budget
-    budget.left = 10_000
+    budget.available = 10_000
     with patch("aeorsync.api.bodies.frames._GROUP", 1):
         assert call.status("POST", "/blobs/chunks", content=body(), headers=FRAMES) == 429
-    assert budget.left == 10_000
+    assert budget.available == 10_000
 
 
 def test_uncommitted_chunks_expire_after_a_day_and_are_requested_again(call: Browser) -> None:

@@ -94,7 +94,7 @@ class Budget:
     """The memory budget shared by all requests, in bytes. Thread-safe."""
 
     def __init__(self, limit: int = BYTES) -> None:
-        self.left = limit
+        self.available = limit
         self._most = limit // 2
         self._held: dict[bytes, int] = {}
         self._lock = threading.Lock()
@@ -109,22 +109,22 @@ class Budget:
 
     def is_half_used(self, owner: bytes) -> bool:
         """Whether a caller, or all callers, hold so much that new requests should use less."""
-        return self.held(owner) * 2 > self._most or self.left < self._most
+        return self.held(owner) * 2 > self._most or self.available < self._most
 
     def take(self, owner: bytes, size: int) -> bool:
         """Reserve bytes for a `MemoryReservation`. Return whether enough were available."""
         with self._lock:
             held = self._held.get(owner, 0) + size
-            if size > self.left or held > self._most:
+            if size > self.available or held > self._most:
                 return False
-            self.left -= size
+            self.available -= size
             self._held[owner] = held
             return True
 
     def give(self, owner: bytes, size: int) -> None:
         """Release bytes of a `MemoryReservation`."""
         with self._lock:
-            self.left += size
+            self.available += size
             held = self._held.get(owner, 0) - size
             self._held[owner] = held
             if not held:

@@ -141,15 +141,15 @@ def test_malformed_request_is_rejected(
 
 def test_memory_budget_applies_to_clients_but_not_to_peers(call: Browser) -> None:
     budget = call.here.node.limits.budget
-    left, budget.left = budget.left, 100
+    left, budget.available = budget.available, 100
     asked = {"json": {"hashes": ["a" * 64] * 10}}
     assert call("POST", "/sync/chunks", **asked).status_code == 429
     peer = call.here.mint(scope=SYNC)
     assert call("POST", "/sync/chunks", token=peer, **asked).status_code == 200
-    assert budget.left == 100
-    budget.left = left
+    assert budget.available == 100
+    budget.available = left
     assert call("POST", "/sync/chunks", **asked).status_code == 200
-    assert budget.left == left
+    assert budget.available == left
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])

@@ -227,7 +227,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
 
     async def receive() -> Message:
         budget = call.here.node.limits.budget
-        held.append(caller_limits.BYTES - budget.left)
+        held.append(caller_limits.BYTES - budget.available)
         if len(held) > 3:
             return {"type": "http.disconnect"}
         return {"type": "http.request", "body": piece, "more_body": True}
@@ -244,7 +244,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
         gc.enable()
     assert held[0] == 0
     assert held[1] >= size  # from the first byte
-    assert call.here.node.limits.budget.left == caller_limits.BYTES
+    assert call.here.node.limits.budget.available == caller_limits.BYTES
 
 
 @pytest.mark.parametrize("size", [5, PIECE + SMALL])
@@ -269,22 +269,22 @@ def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int
 def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) -> None:
     budget = call.here.node.limits.budget
     data = Random(2).randbytes(3 * limits.MIB)
-    budget.left = 700 * limits.KIB
+    budget.available = 700 * limits.KIB
     assert call.status("PUT", "/files/large", content=in_pieces(data, SMALL)) == 201
-    assert budget.left == 700 * limits.KIB
+    assert budget.available == 700 * limits.KIB
     assert call.status("GET", "/files/large") == 429
-    budget.left = 3 * limits.MIB - 1
+    budget.available = 3 * limits.MIB - 1
     assert call.read("/large") == data
-    assert budget.left == 3 * limits.MIB - 1
+    assert budget.available == 3 * limits.MIB - 1
 
 
 def test_a_body_is_refused_when_there_is_no_memory_for_it(call: Browser) -> None:
     budget = call.here.node.limits.budget
-    left, budget.left = budget.left, SMALL
+    left, budget.available = budget.available, SMALL
     body = {"paths": ["/a"] * 5000, "destination": "/b"}
     assert call.status("POST", "/files/copy", json=body) == 429
     assert call.status("PUT", "/files/large", content=bytes(PIECE)) == 429
     put(call, "/small")
-    assert budget.left == SMALL
-    budget.left = left
+    assert budget.available == SMALL
+    budget.available = left
     put(call, "/large", bytes(PIECE))

@@ -153,8 +153,8 @@ def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
         with pytest.raises(OverloadedError):
             first.take(1)
         other.take(500)
-        assert budget.left == 0
-    assert budget.left == 1000
+        assert budget.available == 0
+    assert budget.available == 1000
 
 
 def test_json_size_estimate_covers_the_parsed_size() -> None:
