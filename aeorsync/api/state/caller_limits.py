@@ -95,7 +95,7 @@ class Budget:
 
     def __init__(self, limit: int = BYTES) -> None:
         self.available = limit
-        self._most = limit // 2
+        self._max_per_caller = limit // 2
         self._held: dict[bytes, int] = {}
         self._lock = threading.Lock()
 
@@ -109,13 +109,13 @@ class Budget:
 
     def is_half_used(self, owner: bytes) -> bool:
         """Whether a caller, or all callers, hold so much that new requests should use less."""
-        return self.held(owner) * 2 > self._most or self.available < self._most
+        return self.held(owner) * 2 > self._max_per_caller or self.available < self._max_per_caller
 
     def take(self, owner: bytes, size: int) -> bool:
         """Reserve bytes for a `MemoryReservation`. Return whether enough were available."""
         with self._lock:
             held = self._held.get(owner, 0) + size
-            if size > self.available or held > self._most:
+            if size > self.available or held > self._max_per_caller:
                 return False
             self.available -= size
             self._held[owner] = held
