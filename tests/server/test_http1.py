@@ -258,7 +258,7 @@ class Reader:
             while message.get("more_body"):
                 message = await receive()
                 self.parts.append(bytes(message.get("body", b"")))
-                self.held.append(self.budget.held(b""))
+                self.held.append(self.budget.reserved_by(b""))
             await Response()(scope, receive, send)
 
 
@@ -290,7 +290,7 @@ async def test_large_body_pieces_require_memory_budget(
         HEAD.replace(b"Host: x\r\n", CLOSE) % (8 * MOST) + b"a" * (8 * MOST)
     ) == [200]
     await site.free()
-    assert (sum(map(len, reader.parts)), max(reader.held), reader.budget.held(b"")) == (
+    assert (sum(map(len, reader.parts)), max(reader.held), reader.budget.reserved_by(b"")) == (
         8 * MOST,
         lent,
         0,
@@ -303,9 +303,9 @@ async def test_slow_or_disconnected_client_releases_its_buffer_memory(site: Site
     with patch.object(http1, "BODY_FLUSH_SECONDS", 0.05):
         _, writer = await site.connect(HEAD % (8 * MOST) + b"a" * (4 * MOST) + b"b")
         await reader.has_read(4 * MOST + 1)
-        assert (http1.BUFFER_COST in reader.held, reader.budget.held(b"")) == (True, 0)
+        assert (http1.BUFFER_COST in reader.held, reader.budget.reserved_by(b"")) == (True, 0)
         writer.write(b"a" * (2 * MOST))
         await reader.has_read(6 * MOST + 1)
         writer.close()
         await site.free()
-    assert reader.budget.held(b"") == 0
+    assert reader.budget.reserved_by(b"") == 0

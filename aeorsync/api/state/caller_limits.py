@@ -103,13 +103,13 @@ class Budget:
         """Return an empty reservation for one request. Use it in a ``with`` block."""
         return Share(self, owner)
 
-    def held(self, owner: bytes) -> int:
+    def reserved_by(self, owner: bytes) -> int:
         """Return the bytes that the requests of a caller hold."""
         return self._held.get(owner, 0)
 
     def is_half_used(self, owner: bytes) -> bool:
         """Whether a caller, or all callers, hold so much that new requests should use less."""
-        return self.held(owner) * 2 > self._max_per_caller or self.available < self._max_per_caller
+        return self.reserved_by(owner) * 2 > self._max_per_caller or self.available < self._max_per_caller
 
     def take(self, owner: bytes, size: int) -> bool:
         """Reserve bytes for a `MemoryReservation`. Return whether enough were available."""
