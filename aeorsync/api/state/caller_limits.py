@@ -111,7 +111,7 @@ class Budget:
         """Whether a caller, or all callers, hold so much that new requests should use less."""
         return self.reserved_by(owner) * 2 > self._max_per_caller or self.available < self._max_per_caller
 
-    def take(self, owner: bytes, size: int) -> bool:
+    def try_reserve(self, owner: bytes, size: int) -> bool:
         """Reserve bytes for a `MemoryReservation`. Return whether enough were available."""
         with self._lock:
             held = self._held.get(owner, 0) + size
@@ -160,7 +160,7 @@ class Share:
 
     def try_take(self, size: int) -> bool:
         """Reserve bytes from the budget. Returns False if too few are available."""
-        if not self._budget.take(self.owner, size):
+        if not self._budget.try_reserve(self.owner, size):
             return False
         self._held += size
         return True
