@@ -121,7 +121,7 @@ class Budget:
             self._held[owner] = held
             return True
 
-    def give(self, owner: bytes, size: int) -> None:
+    def release(self, owner: bytes, size: int) -> None:
         """Release bytes of a `MemoryReservation`."""
         with self._lock:
             self.available += size
@@ -168,7 +168,7 @@ class Share:
     def give(self, size: int) -> None:
         """Release bytes before the request ends."""
         if size:
-            self._budget.give(self.owner, size)
+            self._budget.release(self.owner, size)
             self._held -= size
 
     def __enter__(self) -> Self:
