@@ -398,7 +398,7 @@ def _file_response(
     if part is not None:
         fields.append((b"content-range", print_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
-    batch = SMALL_BATCH if request.share.should_save else BATCH
+    batch = SMALL_BATCH if request.share.is_memory_low else BATCH
     request.share.take(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.gather()

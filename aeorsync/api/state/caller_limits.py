@@ -140,7 +140,7 @@ class Share:
         self._held = 0
 
     @property
-    def should_save(self) -> bool:
+    def is_memory_low(self) -> bool:
         """Whether memory is short, so that the request should use smaller buffers."""
         return self._budget.is_half_used(self.owner)
 
