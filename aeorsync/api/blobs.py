@@ -134,9 +134,9 @@ async def check(call: Call) -> Json[CheckReply] | Response:
     permissions.require_login(call)
     caller, node = call.caller, call.node
     with node.limits.budget.share(caller.payer) as share:
-        body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
+        body = await call.bytes(limits.MAX_BLOBS_JSON, share.reserve)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
-            share.take(2 * len(body))  # each parsed id is a separate object
+            share.reserve(2 * len(body))  # each parsed id is a separate object
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
             held = await _pin_chunks(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
@@ -295,7 +295,7 @@ async def describe_parts(call: Call) -> Response:
     """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.take)
+        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.reserve)
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
@@ -341,7 +341,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
     """Build new chunks from stored chunks and recipes."""
     permissions.require_writer(call)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await call.bytes(limits.MAX_RECIPES, share.take)
+        body = await call.bytes(limits.MAX_RECIPES, share.reserve)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
         allowed = await call.node.files.chunk_access.readable(call.caller.access, bases)
@@ -416,7 +416,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     body, share, chunker = UploadBody(call, headers), call.share, Chunker()
     _check_stretch_size(body.size)
     await bridge.run(call.node.repository.store.room.require, body.size)
-    share.take(UPLOAD_COST)
+    share.reserve(UPLOAD_COST)
     names: list[str] = []
     size = 0
     async with ChunkReceiver(call, share) as receiver:

@@ -112,7 +112,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
             request = await _read_framed_commit(call, share, chunks)
         else:
-            body = await call.bytes(limits.MAX_BLOBS_JSON, share.take)
+            body = await call.bytes(limits.MAX_BLOBS_JSON, share.reserve)
             share.take_parsed(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _identify_request(call, request, body)
@@ -237,7 +237,7 @@ async def _read_framed_commit(call: Call, share: Share, chunks: CommitChunks) ->
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)
-    share.take(_UNPACKED * len(first.payload))
+    share.reserve(_UNPACKED * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
     async with ChunkReceiver(call, share, chunks.note, flushes=False) as receiver:

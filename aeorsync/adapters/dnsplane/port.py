@@ -190,14 +190,14 @@ class Session:
         with self.budget.share(_OWNER) as share:
             async with asyncio.timeout(MESSAGE_S):
                 length = wire.parse_length(await self.reader.readexactly(wire.HEAD_SIZE))
-                share.take(2 * length)  # the text, and the records in it
+                share.reserve(2 * length)  # the text, and the records in it
                 body = await self.reader.readexactly(length)
             # Parse in a thread, because a large message would block the event loop.
             message = await bridge.run(wire.parse_message, body)
             response = None if message is None else await handle(message)
             if response is not None:
                 frame = await bridge.run(wire.encode, response)
-                share.take(len(frame))
+                share.reserve(len(frame))
                 await self._send(frame)
 
     async def _send(self, frame: bytes) -> None:

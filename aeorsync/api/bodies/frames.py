@@ -106,7 +106,7 @@ class ChunkReceiver:
     async def take(self, frames: Sequence[Frame]) -> None:
         """Buffer CHUNK and END frames, and store the chunks once there are enough."""
         size = sum(FRAME_COST + len(frame.payload) for frame in frames)
-        self._share.take(size + _NAME_COST * len(frames))
+        self._share.reserve(size + _NAME_COST * len(frames))
         self._size += size
         for kind, payload in frames:
             if kind is Kind.CHUNK:
@@ -119,7 +119,7 @@ class ChunkReceiver:
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
         """Like `take`, for chunks that did not arrive in frames."""
         size = sum(len(chunk.data) for chunk in chunks)
-        self._share.take(size + _NAME_COST * len(chunks))
+        self._share.reserve(size + _NAME_COST * len(chunks))
         self._size += size
         self._waiting += chunks
         if self._size >= _GROUP:
@@ -218,7 +218,7 @@ async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator
     unfinished = 0
     try:
         async for piece in call.request.stream():
-            share.take(len(piece))
+            share.reserve(len(piece))
             unfinished += len(piece)
             frames = decoder.feed(piece)
             if frames:

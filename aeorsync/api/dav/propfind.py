@@ -41,15 +41,15 @@ async def respond(call: Call) -> Response:
     request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
     listing = _Listing(call, PropertySerializer(call, request), depth)
     start = await run_limited(call, listing.first_page)
-    call.share.take(len(start))
+    call.share.reserve(len(start))
     if not listing.is_complete:
         # A caller with too many long requests is refused here, before the status is sent.
         page = await call.run_queued(listing.next_page)
-        call.share.take(len(page))
+        call.share.reserve(len(page))
         start += page
     if listing.is_complete:
         return Response(start, 207, media_type=documents.MEDIA_TYPE)
-    call.share.take(_STREAM_MEMORY)
+    call.share.reserve(_STREAM_MEMORY)
     return _StreamedListing(call, start, listing)
 
 
@@ -140,7 +140,7 @@ class _StreamedListing(Response):
             page = await walks.run_continuation(self._listing.next_page, share.owner)
             # A file comes with all its conflict copies, which may make a page larger.
             if (excess := _PAGES_HELD * len(page) - reserved) > 0:
-                share.take(excess)
+                share.reserve(excess)
                 reserved += excess
             if page:
                 yield page

@@ -85,7 +85,7 @@ async def prepare_if_large(
             return _count_entries(view, path, maximum)
 
     def prepare() -> Callable[[Draft], T]:
-        call.share.take(_ENTRY_COST * count(_MAX_CHARGED))
+        call.share.reserve(_ENTRY_COST * count(_MAX_CHARGED))
         return repository.run_apart(operation, call.intent)
 
     if not call.node.is_present or await bridge.run(count, limit + 1) <= limit:

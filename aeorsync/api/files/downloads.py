@@ -399,7 +399,7 @@ def _file_response(
         fields.append((b"content-range", print_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
     batch = SMALL_BATCH if request.share.is_memory_low else BATCH
-    request.share.take(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
+    request.share.reserve(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.gather()
     if part is None and b"text/html" in request.headers.get(b"accept", b""):

@@ -249,9 +249,9 @@ class _ScanBudget:
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""
     with call.node.limits.budget.share(call.caller.payer) as share:
-        body = await call.bytes(limits.MAX_FETCH_BODY, share.take)
+        body = await call.bytes(limits.MAX_FETCH_BODY, share.reserve)
         request, items = await bridge.run(_read, call, share, body)
-        call.share.take(_SENDING + _ITEM_COST * len(items))
+        call.share.reserve(_SENDING + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > FEW or any(item.range.mode in _SEARCHED for item in items)
     planning = partial(_plan, node, call.caller, request, items)

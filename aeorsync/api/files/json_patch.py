@@ -77,7 +77,7 @@ async def merge(call: Call) -> Json[FileReply]:
     upload = UploadRequest.read(call, call.headers())
     depth = Query.of(call).integer("depth", _DEEPEST, ALL)
     with call.node.limits.budget.share(call.caller.payer) as share:
-        patch = await call.bytes(limits.MAX_PATCH, share.take)
+        patch = await call.bytes(limits.MAX_PATCH, share.reserve)
         patch = await bridge.run(_to_utf8_json, patch, "the patch")
         lock = _locks.setdefault(upload.path, asyncio.Lock())
         async with lock:
@@ -110,7 +110,7 @@ async def _merged(
     if old.version is not None:
         _check_document(upload.path, old.version)
         # Reserve memory for the original and the patched document.
-        share.take(_COPIES * old.version.content.size)
+        share.reserve(_COPIES * old.version.content.size)
         document = await with_recovery(node, _read, node.tree, old.version.content)
     work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (

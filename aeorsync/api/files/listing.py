@@ -484,7 +484,7 @@ class LongListing(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Gather the keys, then send the page."""
-        self._share.take(_SENDING)
+        self._share.reserve(_SENDING)
         # A cancelled walk may already have opened its view.
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._gather, held)
@@ -574,7 +574,7 @@ class _SortKeys:
         if self._taken + MIB > MAX_KEYS:
             text = "the folder has too many names for one listing; request a page with limit"
             raise TooLargeError(text)
-        self.share.take(MIB)
+        self.share.reserve(MIB)
         self._taken += MIB
 
     def _cut(self, stop: int) -> None:

@@ -211,7 +211,7 @@ class UploadBody:
         pieces, total = list[bytes](), 0
         while not self.is_ended and total <= size:
             pieces.append(await self.next())
-            self._share.take(len(pieces[-1]))
+            self._share.reserve(len(pieces[-1]))
             total += len(pieces[-1])
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
@@ -322,7 +322,7 @@ async def _receive(upload: Upload, head: bytes, body: UploadBody, share: Share) 
 
     ``head`` already counts toward the request's memory.
     """
-    share.take(UPLOAD_COST)
+    share.reserve(UPLOAD_COST)
     pieces, size, held, holding = [head], len(head), len(head), 0
     feeding: asyncio.Task[None] | None = None
     try:

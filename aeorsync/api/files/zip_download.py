@@ -166,7 +166,7 @@ class _Plan:
             self._take(name, data, posixpath.relpath(to, paths.parent(path)))
 
     def _take(self, name: str, data: bytes | None, target: str | None = None) -> None:
-        self.share.take(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
+        self.share.reserve(_MEMBER_COST + 2 * len(name) + len(data or b"") + len(target or ""))
         self.members.append(_Member(name, data, target))
         if len(self.members) > limits.MAX_DOWNLOAD_ENTRIES:
             text = f"an archive has at most {limits.MAX_DOWNLOAD_ENTRIES} entries; select fewer"
@@ -223,7 +223,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     Private folders are omitted too.
     """
     chosen = await bridge.run(_distinct, texts)
-    call.share.take(_STREAM_COST)
+    call.share.reserve(_STREAM_COST)
     members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, GeneratedBody(call.node))
     fields = {

@@ -243,7 +243,7 @@ def _sorted_keys(
             first, last = keys[0], keys[-1]
             size = sum(map(len, keys)) + _KEY_COST * len(keys)
         else:
-            share.take(MIB)
+            share.reserve(MIB)
             taken += MIB
     keys.sort()
     return keys, size

@@ -128,7 +128,7 @@ def page_response(
             reply = json_response(page(view, rows))
     except _LongWalkError:
         return _DeferredPage(node, lambda view: page(view, None), memory)
-    memory.take(len(reply.body))
+    memory.reserve(len(reply.body))
     return reply
 
 
@@ -144,7 +144,7 @@ class _DeferredPage(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Wait for a walk slot, build the page, and send it."""
         reply = await self._node.limits.walks.run(self._build_response, self._share.owner, receive)
-        self._share.take(len(reply.body))
+        self._share.reserve(len(reply.body))
         await reply(scope, receive, send)
 
     def _build_response(self) -> Response:

@@ -144,7 +144,7 @@ class Share:
         """Whether memory is short, so that the request should use smaller buffers."""
         return self._budget.is_half_used(self.owner)
 
-    def take(self, size: int) -> None:
+    def reserve(self, size: int) -> None:
         """Reserve bytes from the budget. Raises `OverloadedError` if too few are available."""
         if not self.try_take(size):
             raise OverloadedError(
@@ -156,7 +156,7 @@ class Share:
         weight = estimate_parsed_size(text)
         if weight > MAX_PARSED:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")
-        self.take(weight - len(text))
+        self.reserve(weight - len(text))
 
     def try_take(self, size: int) -> bool:
         """Reserve bytes from the budget. Returns False if too few are available."""

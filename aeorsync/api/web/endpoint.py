@@ -157,7 +157,7 @@ class Call:
         if content_length.isdecimal() and int(content_length) > limit:
             raise TooLargeError(f"the body is over {limit} bytes")
         data = bytearray()
-        reserve_piece = reserve or self.share.take
+        reserve_piece = reserve or self.share.reserve
         try:
             async for piece in self.request.stream():
                 reserve_piece(len(piece))
@@ -402,7 +402,7 @@ async def walk_response(call: Call, walk: Callable[[], T]) -> Json[T]:
     """
     found = await call.run_queued(walk)
     reply = json_response(found)
-    call.share.take(len(reply.body))
+    call.share.reserve(len(reply.body))
     return reply
 
 

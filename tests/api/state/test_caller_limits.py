@@ -147,12 +147,12 @@ def test_rate_limiter_evicts_the_least_recently_used_name() -> None:
 def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
     budget = Budget(1000)
     with budget.share(b"a") as first, budget.share(b"a") as second, budget.share(b"b") as other:
-        first.take(300)
-        second.take(200)
+        first.reserve(300)
+        second.reserve(200)
         assert not second.try_take(1)
         with pytest.raises(OverloadedError):
-            first.take(1)
-        other.take(500)
+            first.reserve(1)
+        other.reserve(500)
         assert budget.available == 0
     assert budget.available == 1000
 
