@@ -141,7 +141,7 @@ async def check(call: Call) -> Json[CheckReply] | Response:
             held = await _pin_chunks(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
             return Response(needed, media_type=IDS_TYPE)
-        share.take_parsed(body)
+        share.reserve_for_json(body)
         names = await bridge.run(_requested_hashes, call, body)
         held = await _pin_chunks(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]

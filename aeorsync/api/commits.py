@@ -113,7 +113,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             request = await _read_framed_commit(call, share, chunks)
         else:
             body = await call.bytes(limits.MAX_BLOBS_JSON, share.reserve)
-            share.take_parsed(body)
+            share.reserve_for_json(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _identify_request(call, request, body)
         await call.stop_if_repeated()

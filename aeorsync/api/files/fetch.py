@@ -268,7 +268,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
 
 
 def _read(call: Call, share: Share, body: bytes) -> tuple[FetchRequest, list[FetchItem]]:
-    share.take_parsed(body)
+    share.reserve_for_json(body)
     request = call.parse(body, FetchRequest)
     return request, _items(request)
 

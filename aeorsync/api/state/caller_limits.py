@@ -151,7 +151,7 @@ class Share:
                 "this node has too much to hold at once; nothing was changed; send it again"
             )
 
-    def take_parsed(self, text: bytes) -> None:
+    def reserve_for_json(self, text: bytes) -> None:
         """Reserve the memory that parsed JSON needs in addition to its text."""
         weight = estimate_parsed_size(text)
         if weight > MAX_PARSED:

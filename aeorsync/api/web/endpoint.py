@@ -134,7 +134,7 @@ class Call:
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
         """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""
         data = await self.bytes(limit)
-        self.share.take_parsed(data)
+        self.share.reserve_for_json(data)
         if len(data) > _MAX_INLINE_JSON:
             return await bridge.run(self.parse, data, shape)
         return self.parse(data, shape)
