@@ -564,7 +564,7 @@ class _SortKeys:
 
     def _take(self) -> None:
         if self.order.stop is not None and not self._is_part:
-            self._is_part = self._taken >= MAX_SORTED or not self.share.try_take(MIB)
+            self._is_part = self._taken >= MAX_SORTED or not self.share.try_reserve(MIB)
             if not self._is_part:
                 self._taken += MIB
                 return

@@ -330,7 +330,7 @@ async def _receive(upload: Upload, head: bytes, body: UploadBody, share: Share) 
             piece = await body.next()
             pieces.append(piece)
             size += len(piece)
-            has_room = share.try_take(len(piece))
+            has_room = share.try_reserve(len(piece))
             held += len(piece) * has_room
             if size >= PIECE or not has_room:
                 if feeding is not None:

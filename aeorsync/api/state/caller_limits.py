@@ -146,7 +146,7 @@ class Share:
 
     def reserve(self, size: int) -> None:
         """Reserve bytes from the budget. Raises `OverloadedError` if too few are available."""
-        if not self.try_take(size):
+        if not self.try_reserve(size):
             raise OverloadedError(
                 "this node has too much to hold at once; nothing was changed; send it again"
             )
@@ -158,7 +158,7 @@ class Share:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")
         self.reserve(weight - len(text))
 
-    def try_take(self, size: int) -> bool:
+    def try_reserve(self, size: int) -> bool:
         """Reserve bytes from the budget. Returns False if too few are available."""
         if not self._budget.try_reserve(self.owner, size):
             return False

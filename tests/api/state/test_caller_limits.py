@@ -149,7 +149,7 @@ def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
     with budget.share(b"a") as first, budget.share(b"a") as second, budget.share(b"b") as other:
         first.reserve(300)
         second.reserve(200)
-        assert not second.try_take(1)
+        assert not second.try_reserve(1)
         with pytest.raises(OverloadedError):
             first.reserve(1)
         other.reserve(500)
