@@ -423,7 +423,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
         while not body.is_ended:
             piece = await body.head(PIECE)
             chunks = await bridge.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
-            share.give(len(piece))
+            share.release(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)
             _check_stretch_size(size)
             names += [chunk.id.hex() for chunk in chunks]

@@ -180,7 +180,7 @@ class ChunkReceiver:
             try:
                 await storing
             finally:
-                self._share.give(self._storing_size)
+                self._share.release(self._storing_size)
 
     def _store_group(self, group: list[StoredChunk]) -> None:
         try:
@@ -224,9 +224,9 @@ async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator
             if frames:
                 whole = sum(HEAD_SIZE + len(frame.payload) for frame in frames)
                 unfinished -= whole
-                share.give(whole)
+                share.release(whole)
                 yield frames
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off") from error
     decoder.finish()
-    share.give(unfinished)
+    share.release(unfinished)

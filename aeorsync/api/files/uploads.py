@@ -335,7 +335,7 @@ async def _receive(upload: Upload, head: bytes, body: UploadBody, share: Share) 
             if size >= PIECE or not has_room:
                 if feeding is not None:
                     await feeding
-                    share.give(holding)
+                    share.release(holding)
                 feeding = asyncio.create_task(bridge.run(_feed, upload, pieces))
                 pieces, size, held, holding = [], 0, 0, held
         if feeding is not None:

@@ -165,7 +165,7 @@ class Share:
         self._held += size
         return True
 
-    def give(self, size: int) -> None:
+    def release(self, size: int) -> None:
         """Release bytes before the request ends."""
         if size:
             self._budget.release(self.owner, size)
@@ -180,7 +180,7 @@ class Share:
         _error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
-        self.give(self._held)
+        self.release(self._held)
 
 
 # Long walks of the tree
