@@ -247,11 +247,11 @@ class WalkLimit:
         finally:
             self._leave(owner)
 
-    def _has_room(self, owner: bytes) -> bool:
+    def _has_free_slot(self, owner: bytes) -> bool:
         return self._running.total() < (WALKS if owner in self._running else CALLERS)
 
     async def _enter(self, owner: bytes) -> None:
-        if self._has_room(owner):
+        if self._has_free_slot(owner):
             self._running[owner] += 1
             return
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -266,7 +266,7 @@ class WalkLimit:
     def _leave(self, done: bytes) -> None:
         """End a caller's walk, and grant slots to the next callers in the queue."""
         self._running -= Counter((done,))
-        while (owner := next(filter(self._has_room, self._queues), None)) is not None:
+        while (owner := next(filter(self._has_free_slot, self._queues), None)) is not None:
             waiters = self._queues.pop(owner)
             waiter = waiters.popleft()
             if waiters:
