@@ -241,7 +241,7 @@ class WalkLimit:
 
     async def run_continuation(self, walk: Callable[[], T], owner: bytes) -> T:
         """Wait for a slot, then run a further step of a response. This is never rejected."""
-        await self._enter(owner)
+        await self._acquire_slot(owner)
         try:
             return await bridge.run(walk)
         finally:
@@ -250,7 +250,7 @@ class WalkLimit:
     def _has_free_slot(self, owner: bytes) -> bool:
         return self._running.total() < (WALKS if owner in self._running else CALLERS)
 
-    async def _enter(self, owner: bytes) -> None:
+    async def _acquire_slot(self, owner: bytes) -> None:
         if self._has_free_slot(owner):
             self._running[owner] += 1
             return
