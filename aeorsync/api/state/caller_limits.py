@@ -245,7 +245,7 @@ class WalkLimit:
         try:
             return await bridge.run(walk)
         finally:
-            self._leave(owner)
+            self._release_slot(owner)
 
     def _has_free_slot(self, owner: bytes) -> bool:
         return self._running.total() < (WALKS if owner in self._running else CALLERS)
@@ -260,10 +260,10 @@ class WalkLimit:
             await waiter
         except asyncio.CancelledError:
             if not waiter.cancelled():
-                self._leave(owner)  # it had just been granted the slot
+                self._release_slot(owner)  # it had just been granted the slot
             raise
 
-    def _leave(self, done: bytes) -> None:
+    def _release_slot(self, done: bytes) -> None:
         """End a caller's walk, and grant slots to the next callers in the queue."""
         self._running -= Counter((done,))
         while (owner := next(filter(self._has_free_slot, self._queues), None)) is not None:
