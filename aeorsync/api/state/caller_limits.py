@@ -197,7 +197,7 @@ class WalkLimit:
 
     def __init__(self) -> None:
         self._running = Counter[bytes]()
-        self._short = Counter[bytes]()
+        self._short_walks = Counter[bytes]()
         self._short_lock = threading.Lock()
         self._requested: dict[bytes, int] = {}
         self._queues: dict[bytes, deque[asyncio.Future[None]]] = {}  # the next caller first
@@ -207,13 +207,13 @@ class WalkLimit:
         """Yield how many of the rows a caller may read now without a slot. Thread-safe."""
         one = Counter((owner,))
         with self._short_lock:
-            self._short += one
-            is_crowded = self._short[owner] > WALKS
+            self._short_walks += one
+            is_crowded = self._short_walks[owner] > WALKS
         try:
             yield min(rows, FEW) if is_crowded or access.is_slow else rows
         finally:
             with self._short_lock:
-                self._short -= one
+                self._short_walks -= one
 
     async def run(
         self, walk: Callable[[], T], owner: bytes = b"", receive: Receive | None = None
