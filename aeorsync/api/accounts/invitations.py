@@ -183,7 +183,7 @@ async def greet(call: Call) -> Json[HelloReply]:
     request = await call.body(HelloRequest, limits.MAX_LOGIN_JSON)
     found, now = _find_invitation(call), call.node.wall.monotonic()
     host, _ = call.request.scope.get("client") or ("unknown", 0)
-    call.node.limits.invitation_exchanges.take(host, now)
+    call.node.limits.invitation_exchanges.count_attempt(host, now)
     return json_response(
         HelloReply(*await found.begin_exchange(request.message, now)), headers=NO_STORE
     )

@@ -44,10 +44,10 @@ async def check_key(call: Call, text: str) -> KeyRecord:
     key = ApiKey.parse(text)
     record = await bridge.run(node.accounts.find, text)
     if record is None:
-        node.limits.logins.take(key.half, node.wall.monotonic())
+        node.limits.logins.count_attempt(key.half, node.wall.monotonic())
         node.count_failed_login(call.request.scope)
         raise api_keys.invalid_key_error()
-    node.limits.logins.take(str(record.key_id), node.wall.monotonic())
+    node.limits.logins.count_attempt(str(record.key_id), node.wall.monotonic())
     await require_usable(call, record)
     return record
 
@@ -77,7 +77,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     node = call.node
     request = await call.body(RefreshRequest, limits.MAX_LOGIN_JSON)
     token = RefreshToken.parse(request.refresh_token)
-    node.limits.logins.take(token.name, node.wall.monotonic())
+    node.limits.logins.count_attempt(token.name, node.wall.monotonic())
     record = await bridge.run(_key_of, node.accounts, token, node.wall.now_ms())
     if record is None:
         node.count_failed_login(call.request.scope)

@@ -173,7 +173,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     permissions.require_person(call, "cannot join")
     address = call.request.client.host if call.request.client is not None else "unknown"
     for window in node.limits.joins:
-        window.take(address, node.wall.monotonic())
+        window.count_attempt(address, node.wall.monotonic())
     request = await call.body(JoinRequest)
     if not request.node_url:
         raise BadRequestError("node_url is missing")

@@ -318,7 +318,7 @@ class RateLimit:
         # Ordered from least to most recently used.
         self._times: dict[str, deque[float]] = {}
 
-    def take(self, name: str, now: float) -> None:
+    def count_attempt(self, name: str, now: float) -> None:
         """Count one attempt, unless it is rejected. ``now`` is in monotonic seconds.
 
         Raises:
@@ -361,8 +361,8 @@ class LinkPasswords:
         name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
         if name in self._known:
             return True
-        self._by_address.take(address, now)
-        self._by_link.take(str(key_id), now)
+        self._by_address.count_attempt(address, now)
+        self._by_link.count_attempt(str(key_id), now)
         async with self._turn:
             is_right = name in self._known or await bridge.run(
                 passwords.verify_password, password, stored

@@ -192,4 +192,4 @@ class Node:
         address of a proxy or a router.
         """
         host, _ = scope.get("client") or ("unknown", 0)
-        self.limits.address_logins.take(host, self.wall.monotonic())
+        self.limits.address_logins.count_attempt(host, self.wall.monotonic())

@@ -119,28 +119,28 @@ def test_inline_row_limit_drops_for_concurrent_reads_or_slow_rules() -> None:
 
 def test_rate_limit_window_slides_per_name_and_ignores_refused_attempts() -> None:
     attempts = RateLimit(limit=2, window_s=10)
-    attempts.take("a", 0.0)
-    attempts.take("a", 5.0)
+    attempts.count_attempt("a", 0.0)
+    attempts.count_attempt("a", 5.0)
     with pytest.raises(RateLimitedError) as refused:
-        attempts.take("a", 9.0)
+        attempts.count_attempt("a", 9.0)
     assert refused.value.retry_after == 2
-    attempts.take("b", 9.0)
-    attempts.take("a", 10.0)
+    attempts.count_attempt("b", 9.0)
+    attempts.count_attempt("a", 10.0)
     with pytest.raises(RateLimitedError):
-        attempts.take("a", 14.9)
-    attempts.take("a", 15.0)
+        attempts.count_attempt("a", 14.9)
+    attempts.count_attempt("a", 15.0)
 
 
 def test_rate_limiter_evicts_the_least_recently_used_name() -> None:
     attempts = RateLimit(limit=1, window_s=1000, max_names=3)
     for at, name in enumerate("abc"):
-        attempts.take(name, float(at))
+        attempts.count_attempt(name, float(at))
     with pytest.raises(RateLimitedError):
-        attempts.take("a", 3.0)
-    attempts.take("d", 4.0)
+        attempts.count_attempt("a", 3.0)
+    attempts.count_attempt("d", 4.0)
     with pytest.raises(RateLimitedError):
-        attempts.take("a", 5.0)
-    attempts.take("b", 6.0)
+        attempts.count_attempt("a", 5.0)
+    attempts.count_attempt("b", 6.0)
     assert len(attempts._times) == 3
 
 
