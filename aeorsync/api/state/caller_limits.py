@@ -346,7 +346,7 @@ class LinkPasswords:
     def __init__(self) -> None:
         self._by_address = RateLimit(10, _PASSWORD_WINDOW_S)
         self._by_link = RateLimit(30, _PASSWORD_WINDOW_S)
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._key = randomness.token_bytes(32)
         self._known: dict[bytes, None] = {}
 
@@ -363,7 +363,7 @@ class LinkPasswords:
             return True
         self._by_address.count_attempt(address, now)
         self._by_link.count_attempt(str(key_id), now)
-        async with self._turn:
+        async with self._lock:
             is_right = name in self._known or await bridge.run(
                 passwords.verify_password, password, stored
             )
