@@ -348,7 +348,7 @@ class LinkPasswords:
         self._by_link = RateLimit(30, _PASSWORD_WINDOW_S)
         self._lock = asyncio.Lock()
         self._key = randomness.token_bytes(32)
-        self._known: dict[bytes, None] = {}
+        self._verified: dict[bytes, None] = {}
 
     async def check(
         self, key_id: UUID, stored: str, password: str, address: str, now: float
@@ -359,16 +359,16 @@ class LinkPasswords:
             RateLimitedError: There were too many attempts.
         """
         name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
-        if name in self._known:
+        if name in self._verified:
             return True
         self._by_address.count_attempt(address, now)
         self._by_link.count_attempt(str(key_id), now)
         async with self._lock:
-            is_right = name in self._known or await bridge.run(
+            is_right = name in self._verified or await bridge.run(
                 passwords.verify_password, password, stored
             )
         if is_right:
-            self._known[name] = None
-            if len(self._known) > _MAX_CACHED_PASSWORDS:
-                del self._known[next(iter(self._known))]
+            self._verified[name] = None
+            if len(self._verified) > _MAX_CACHED_PASSWORDS:
+                del self._verified[next(iter(self._verified))]
         return is_right
