@@ -131,7 +131,7 @@ class ForwardedResponse(Response):
             try:
                 status, headers, pieces = await stack.enter_async_context(sent)
             except UnavailableError:
-                self._node.caretaker.is_doubted.set()
+                self._node.caretaker.is_unresponsive.set()
                 if not self._is_for_pages:
                     raise
                 status, headers, pieces = (

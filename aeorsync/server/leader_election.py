@@ -85,7 +85,7 @@ class LeaderElection:
 
     async def run(self) -> None:
         """Check the lease periodically, and sooner if the leader does not respond."""
-        leader_unresponsive = self._node.caretaker.is_doubted
+        leader_unresponsive = self._node.caretaker.is_unresponsive
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(BEAT_S):

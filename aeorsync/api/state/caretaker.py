@@ -21,7 +21,7 @@ class LeaderTracker:
         """Start as the leader. ``refresh`` loads the changes of other processes, and blocks."""
         self.address: str | None = None  # base URL of the leader; None if it is this process
         # Set when the leader did not respond, since another process may have taken over.
-        self.is_doubted = asyncio.Event()
+        self.is_unresponsive = asyncio.Event()
         self._learn = refresh
         self._turn = asyncio.Lock()
         self._next: asyncio.Task[None] | None = None  # a query that has not started yet
