@@ -22,7 +22,7 @@ class LeaderTracker:
         self.address: str | None = None  # base URL of the leader; None if it is this process
         # Set when the leader did not respond, since another process may have taken over.
         self.is_unresponsive = asyncio.Event()
-        self._learn = refresh
+        self._refresh = refresh
         self._turn = asyncio.Lock()
         self._next: asyncio.Task[None] | None = None  # a query that has not started yet
         self._failure: UnavailableError | None = None
@@ -33,10 +33,10 @@ class LeaderTracker:
         Raises:
             UnavailableError: The store is not responding.
         """
-        if self._learn is None:
+        if self._refresh is None:
             return
         if self._next is None:
-            self._next = asyncio.create_task(self._query_store(self._learn, self._failure))
+            self._next = asyncio.create_task(self._query_store(self._refresh, self._failure))
         await asyncio.shield(self._next)
 
     async def _query_store(
