@@ -23,7 +23,7 @@ class LeaderTracker:
         # Set when the leader did not respond, since another process may have taken over.
         self.is_unresponsive = asyncio.Event()
         self._refresh = refresh
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._next: asyncio.Task[None] | None = None  # a query that has not started yet
         self._failure: UnavailableError | None = None
 
@@ -42,7 +42,7 @@ class LeaderTracker:
     async def _query_store(
         self, refresh: Callable[[], None], failure: UnavailableError | None
     ) -> None:
-        async with self._turn:
+        async with self._lock:
             self._next = None
             if self._failure is not None and self._failure is not failure:
                 # The store just timed out. Requests that already waited need not wait as long
