@@ -24,7 +24,7 @@ class LeaderTracker:
         self.is_unresponsive = asyncio.Event()
         self._refresh = refresh
         self._lock = asyncio.Lock()
-        self._next: asyncio.Task[None] | None = None  # a query that has not started yet
+        self._next_query: asyncio.Task[None] | None = None  # a query that has not started yet
         self._failure: UnavailableError | None = None
 
     async def catch_up(self) -> None:
@@ -35,15 +35,15 @@ class LeaderTracker:
         """
         if self._refresh is None:
             return
-        if self._next is None:
-            self._next = asyncio.create_task(self._query_store(self._refresh, self._failure))
-        await asyncio.shield(self._next)
+        if self._next_query is None:
+            self._next_query = asyncio.create_task(self._query_store(self._refresh, self._failure))
+        await asyncio.shield(self._next_query)
 
     async def _query_store(
         self, refresh: Callable[[], None], failure: UnavailableError | None
     ) -> None:
         async with self._lock:
-            self._next = None
+            self._next_query = None
             if self._failure is not None and self._failure is not failure:
                 # The store just timed out. Requests that already waited need not wait as long
                 # again.
