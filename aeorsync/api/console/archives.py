@@ -51,7 +51,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     if not request.paths:
         raise BadRequestError("paths must not be empty")
     chosen = await zip_download.check_archive_paths(call, request.paths)
-    name = call.node.chosen.keep(call.caller.owner, chosen, call.node.wall.monotonic())
+    name = call.node.chosen.add(call.caller.owner, chosen, call.node.wall.monotonic())
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
 
 

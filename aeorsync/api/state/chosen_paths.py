@@ -25,7 +25,7 @@ class DownloadSelections:
         # The joined paths and the expiry time, by owner and name, oldest first.
         self._kept: dict[tuple[bytes, str], tuple[bytes, float]] = {}
 
-    def keep(self, owner: bytes, paths: Sequence[str], now: float) -> str:
+    def add(self, owner: bytes, paths: Sequence[str], now: float) -> str:
         """Store a selection of paths and return its name. ``now`` is in monotonic seconds."""
         joined = "\0".join(paths).encode()
         self._kept = {key: one for key, one in self._kept.items() if now < one[1]}

@@ -34,8 +34,8 @@ def test_missing_or_hidden_path_gets_no_archive_url(call: Browser) -> None:
 
 def test_large_selection_evicts_only_older_ones_of_the_same_caller() -> None:
     chosen = DownloadSelections()
-    other = chosen.keep(b"bob", ["/a", "/b"], 0)
-    old, new = (chosen.keep(b"ada", LARGE, 0) for _ in range(2))
+    other = chosen.add(b"bob", ["/a", "/b"], 0)
+    old, new = (chosen.add(b"ada", LARGE, 0) for _ in range(2))
     assert chosen.find(b"ada", old, 1) is None
     assert chosen.find(b"ada", new, 1) == LARGE
     assert chosen.find(b"bob", other, 1) == ["/a", "/b"]
@@ -44,7 +44,7 @@ def test_large_selection_evicts_only_older_ones_of_the_same_caller() -> None:
 def test_selections_of_all_callers_use_bounded_memory() -> None:
     chosen = DownloadSelections()
     for owner in range(MAX_HELD // MAX_OWN):
-        chosen.keep(bytes([owner]), LARGE, 0)
+        chosen.add(bytes([owner]), LARGE, 0)
     with pytest.raises(OverloadedError):
-        chosen.keep(b"late", LARGE, 0)
-    assert chosen.find(b"late", chosen.keep(b"late", LARGE, LIFE_S), LIFE_S) == LARGE
+        chosen.add(b"late", LARGE, 0)
+    assert chosen.find(b"late", chosen.add(b"late", LARGE, LIFE_S), LIFE_S) == LARGE
