@@ -54,7 +54,7 @@ class ChunkAccess:
         self._rules: dict[bytes, _Rules] = {}
         self._walks = asyncio.Semaphore(_WALKS)
         self._hidden: frozenset[bytes] | None = None
-        self._age = 0
+        self._generation = 0
         repository.follow(self._invalidate, SYSTEM)
 
     async def readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
@@ -93,9 +93,9 @@ class ChunkAccess:
     async def hidden(self) -> frozenset[bytes]:
         """Return the chunks that only the system namespace holds; only peers may read them."""
         while self._hidden is None:
-            generation = self._age
+            generation = self._generation
             found = await bridge.run(_system_chunks, self._repository)
-            if generation == self._age:
+            if generation == self._generation:
                 self._hidden = found
                 return found
         return self._hidden
@@ -118,7 +118,7 @@ class ChunkAccess:
         return known
 
     def _invalidate(self, _: list[Change]) -> None:
-        self._age += 1
+        self._generation += 1
         self._hidden = None
 
 
