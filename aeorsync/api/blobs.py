@@ -251,7 +251,7 @@ async def get(call: Call) -> Response:
     name = parse_hash(call.request.path_params["hash"])
     node, access = call.node, call.caller.access
     headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
-    is_shown = bool(await node.files.chunk_access.readable(access, [name]))
+    is_shown = bool(await node.files.chunk_access.filter_readable(access, [name]))
     if is_shown and await bridge.run(_should_be_here, node, name):
         with suppress(LostChunkError):
             data = await with_recovery(node, node.repository.plain_chunk, name)
@@ -297,7 +297,7 @@ async def describe_parts(call: Call) -> Response:
     with call.node.limits.budget.share(call.caller.payer) as share:
         body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.reserve)
     names = parse_ids(body)
-    allowed = await call.node.files.chunk_access.readable(call.caller.access, names)
+    allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
     return await framed_response(call.request, _stream_signatures(call.node.repository, shown))
 
@@ -344,7 +344,7 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
         body = await call.bytes(limits.MAX_RECIPES, share.reserve)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
-        allowed = await call.node.files.chunk_access.readable(call.caller.access, bases)
+        allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, bases)
         refused: list[str] = []
         async with ChunkReceiver(call, share) as receiver:
             for at in range(0, len(wanted), _GROUP):

@@ -138,14 +138,14 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     if not call.caller.is_peer:
         # A delta reveals parts of its base, so the caller must be allowed to read that, too.
         known = {base for some in bases.values() for base in some}
-        allowed = await call.node.files.chunk_access.readable(
+        allowed = await call.node.files.chunk_access.filter_readable(
             call.caller.access, known.union(names)
         )
         bases = {name: [one for one in some if one in allowed] for name, some in bases.items()}
         allowed = allowed.intersection(names)
     elif not (given := scope_of_caller(call)).is_everything:
         # Bases need no check: a node may name any, and a delta has only bytes of allowed chunks.
-        readable = await call.node.files.chunk_access.readable(given.access, names)
+        readable = await call.node.files.chunk_access.filter_readable(given.access, names)
         allowed = readable.union((await call.node.files.chunk_access.hidden()).intersection(names))
     if wants_frames(call.request):
         read = _select_reader(call.request, repository, bases)

@@ -57,7 +57,7 @@ class ChunkAccess:
         self._generation = 0
         repository.follow(self._invalidate, SYSTEM)
 
-    async def readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
+    async def filter_readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Return the given chunks that a caller with this access may read."""
         if access.is_everything:
             return set(ids) - await self.hidden()
@@ -66,7 +66,7 @@ class ChunkAccess:
 
     async def usable(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Return the given chunks that a caller may commit: readable, or uploaded by it."""
-        found = await self.readable(access, ids)
+        found = await self.filter_readable(access, ids)
         rest = [name for name in ids if name not in found]
         return found | await bridge.run(self._uploaded.held, owner, rest) if rest else found
 
