@@ -157,7 +157,7 @@ def _requested_hashes(call: Call, body: bytes) -> dict[str, bytes]:
 async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
     """Pin the stored chunks that the caller may use for a day, and return them."""
     node, caller = call.node, call.caller
-    usable = await node.files.chunk_access.usable(caller.owner, caller.access, wanted)
+    usable = await node.files.chunk_access.filter_committable(caller.owner, caller.access, wanted)
     return usable - await bridge.run(node.repository.pin, usable)
 
 

@@ -119,7 +119,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         await call.stop_if_repeated()
         denied = chunks.awaited
         if denied:
-            denied = denied - await node.files.chunk_access.usable(
+            denied = denied - await node.files.chunk_access.filter_committable(
                 caller.owner, caller.access, denied
             )
         # The writer thread checks each path again and blocks other writes, so cache the results.
