@@ -61,7 +61,7 @@ class ChunkAccess:
         """Return the given chunks that a caller with this access may read."""
         if access.is_everything:
             return set(ids) - await self.hidden()
-        async with self._locked(access) as readable:
+        async with self._lock_readable_chunks(access) as readable:
             return await bridge.run(readable.find, ids)
 
     async def filter_committable(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
@@ -87,7 +87,7 @@ class ChunkAccess:
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:
         """Return a file with this identity (`identity_of`) that the caller may read."""
-        async with self._locked(access):
+        async with self._lock_readable_chunks(access):
             return await bridge.run(_find_file, self._repository, access, identity)
 
     async def hidden(self) -> frozenset[bytes]:
@@ -101,7 +101,7 @@ class ChunkAccess:
         return self._hidden
 
     @asynccontextmanager
-    async def _locked(self, access: Access) -> AsyncIterator[ReadableChunks]:
+    async def _lock_readable_chunks(self, access: Access) -> AsyncIterator[ReadableChunks]:
         known = self._known(access)
         async with known.turn, self._walks:
             yield known.readable
