@@ -83,7 +83,7 @@ class ChunkAccess:
     async def tell(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
         if ids and not access.is_everything:
-            await bridge.run(self._known(access).readable.tell, ids)
+            await bridge.run(self._cache_for(access).readable.tell, ids)
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:
         """Return a file with this identity (`identity_of`) that the caller may read."""
@@ -102,11 +102,11 @@ class ChunkAccess:
 
     @asynccontextmanager
     async def _lock_readable_chunks(self, access: Access) -> AsyncIterator[ReadableChunks]:
-        known = self._known(access)
+        known = self._cache_for(access)
         async with known.turn, self._walks:
             yield known.readable
 
-    def _known(self, access: Access) -> _Rules:
+    def _cache_for(self, access: Access) -> _Rules:
         digest = access.digest
         known = self._rules.pop(digest, None)
         if known is None:
