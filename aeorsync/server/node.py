@@ -330,7 +330,7 @@ def _register_commit_listeners(data: OpenedData) -> tuple[Bus[Committed], Counte
     bus: Bus[Committed] = Bus()
     data.repository.listen(bus.publish_threadsafe)
     counters = Counters()
-    data.repository.listen(counters.note_commit)
+    data.repository.listen(counters.record_commit)
     return bus, counters
 
 

@@ -75,7 +75,7 @@ class Counters:
         self._sizes_until = 0.0
         self._sizes_lock = threading.Lock()
 
-    def note_commit(self, committed: Committed) -> None:
+    def record_commit(self, committed: Committed) -> None:
         """Count a commit. The repository calls this as a listener."""
         with self.lock:
             self.commits.note(committed.seconds)
