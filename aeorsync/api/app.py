@@ -310,7 +310,7 @@ class _Sender:
     def _count(self, status: int) -> None:
         if self._node is not None:
             seconds = self._node.wall.monotonic() - self._began
-            self._node.counters.note_request(self._method, status, seconds)
+            self._node.counters.record_request(self._method, status, seconds)
 
 
 def _raw_path(scope: Scope) -> bytes:

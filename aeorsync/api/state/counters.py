@@ -81,7 +81,7 @@ class Counters:
             self.commits.note(committed.seconds)
             self.changes += len(committed.changes)
 
-    def note_request(self, method: str, status: int, seconds: float) -> None:
+    def record_request(self, method: str, status: int, seconds: float) -> None:
         """Count a request whose response is starting."""
         word = method if method in _METHODS else "other"
         key = word, status // 100
