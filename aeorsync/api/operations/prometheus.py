@@ -85,7 +85,7 @@ def render(
         *_peer_families(facts),
         *_replication_families(facts),
         *_cycle_families(facts),
-        *_store_families(counters.sizes(repository, wall), entries),
+        *_store_families(counters.store_sizes(repository, wall), entries),
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
         _gauge("room_bytes", "Bytes still available for files.", repository.store.room.spare()),

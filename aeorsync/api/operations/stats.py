@@ -166,7 +166,7 @@ async def collect_stats(node: Node) -> StatsReply:
     def read() -> StatsReply:
         from aeorsync.api.operations.prometheus import sums  # noqa: PLC0415 - see there
 
-        held = node.counters.sizes(repository, node.wall)
+        held = node.counters.store_sizes(repository, node.wall)
         counted = sums(node.counters)
         disk = None if node.folder is None else shutil.disk_usage(node.folder)
         with repository.view() as view:

@@ -92,7 +92,7 @@ class Counters:
                 histogram = self.latency[word] = Histogram(_REQUEST_S)
             histogram.note(seconds)
 
-    def sizes(self, repository: Repository, wall: WallClock) -> StoreSizes:
+    def store_sizes(self, repository: Repository, wall: WallClock) -> StoreSizes:
         """Return the sizes of the store, which may be some seconds old. Blocking."""
         with self._sizes_lock:
             began = wall.monotonic()

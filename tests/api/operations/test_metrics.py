@@ -184,7 +184,7 @@ def test_store_sizes_are_cached_longer_if_they_are_slow_to_compute(
     clock, meter, readings = FakeClock(), Counters(), iter((1, 2))
     for ms, reading in ((0, 1), (0, 1), (int(good_for_s * 1000) - 100, 1), (200, 2)):
         clock.now += ms
-        assert meter.sizes(SimpleNamespace(sizes=sizes), clock).chunks == reading
+        assert meter.store_sizes(SimpleNamespace(sizes=sizes), clock).chunks == reading
 
 
 def test_health_lists_disconnected_and_lagging_peers_but_not_paused_ones(
