@@ -68,7 +68,7 @@ async def show_metrics(call: Call) -> Response:
         names=await bridge.run(node.member.names),
         waiting_clients=len(node.member.guarantees.writers.waiting),
         progress=await bridge.run(_progress, node.member, peers),
-        sums=dict(node.sync_stats.sums),
+        cycle_totals=dict(node.sync_stats.sums),
         verdict=_node_sync_health(node),
         waiting=node.repository.waiting,
         streams=node.bus.listeners,

@@ -198,7 +198,7 @@ def _cycle_families(facts: ScrapeValues) -> Iterator[Metric]:
     )
     linked = {peer.node_id for peer in facts.peers}
     known = {(number, direction): CycleTotals() for number in linked for direction in DIRECTIONS}
-    for (number, direction), sums in {**known, **facts.sums}.items():
+    for (number, direction), sums in {**known, **facts.cycle_totals}.items():
         if number in linked:
             name = (str(number), direction)
             for result in _RESULTS:

@@ -118,7 +118,7 @@ class ScrapeValues:
     # Replication progress of the peers that report it, by node id.
     progress: Mapping[int, PeerProgress]
     waiting_clients: int  # requests whose clients wait until other nodes hold what they wrote
-    sums: Mapping[tuple[int, Direction], CycleSums]  # totals of sync cycles, by peer and direction
+    cycle_totals: Mapping[tuple[int, Direction], CycleSums]  # totals of sync cycles, by peer and direction
     verdict: SyncHealth  # whether the node is in sync with its peers
     waiting: int  # operations that wait for the writer
     streams: int  # event streams that are open
