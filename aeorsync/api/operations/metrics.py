@@ -69,7 +69,7 @@ async def show_metrics(call: Call) -> Response:
         waiting_clients=len(node.member.guarantees.writers.waiting),
         progress=await bridge.run(_progress, node.member, peers),
         cycle_totals=dict(node.sync_stats.sums),
-        verdict=_node_sync_health(node),
+        sync_health=_node_sync_health(node),
         waiting=node.repository.waiting,
         streams=node.bus.listeners,
         moves=node.member.keeper.moves,

@@ -116,7 +116,7 @@ def _node_families(facts: ScrapeValues) -> Iterator[Metric]:
     )
     build.add_metric((str(facts.node_id), __version__), 1)
     yield build
-    verdict = facts.verdict
+    verdict = facts.sync_health
     yield _gauge("healthy", "1 while data arrives from every peer.", int(verdict.is_healthy))
     yield _gauge("unhealthy_peers", "Peers from which no data comes.", len(verdict.unhealthy))
     yield _gauge("laggy_peers", "Peers from which data comes too slowly.", len(verdict.laggy))
@@ -163,7 +163,7 @@ def _peer_families(facts: ScrapeValues) -> Iterator[Metric]:
 
 def _replication_families(facts: ScrapeValues) -> Iterator[Metric]:
     """Yield the peers' progress in replicating local writes, under TopGun's metric names."""
-    verdict, waiting = facts.verdict, facts.waiting_clients
+    verdict, waiting = facts.sync_health, facts.waiting_clients
     yield _gauge("replication_healthy", "The same as aeorsync_healthy.", int(verdict.is_healthy))
     yield _gauge(
         "replication_unhealthy_nodes",

@@ -119,7 +119,7 @@ class ScrapeValues:
     progress: Mapping[int, PeerProgress]
     waiting_clients: int  # requests whose clients wait until other nodes hold what they wrote
     cycle_totals: Mapping[tuple[int, Direction], CycleSums]  # totals of sync cycles, by peer and direction
-    verdict: SyncHealth  # whether the node is in sync with its peers
+    sync_health: SyncHealth  # whether the node is in sync with its peers
     waiting: int  # operations that wait for the writer
     streams: int  # event streams that are open
     # What this node still has to fetch for folders that limit their copies.
