@@ -41,7 +41,7 @@ class Files:
         self.authors = Authors(repository, accounts)
         self.collector = Collector(repository, wall, self._release_views)
         # Views of the trees that peers compare with theirs.
-        self.compared = PinnedViews(_monotonic)
+        self.comparison_views = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.
         self.exposed = ExposedKeys(repository, accounts, key)
         self.chunk_access = ChunkAccess(repository, wall)
@@ -57,7 +57,7 @@ class Files:
     def _release_views(self, seq: int) -> None:
         """Close older views that are not essential. Their readers start over."""
         self.told.close_expired(seq)
-        self.compared.close_expired(seq)
+        self.comparison_views.close_expired(seq)
 
 
 class Authors:
