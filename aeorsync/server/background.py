@@ -314,11 +314,11 @@ def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
         with node.bus.listen(1) as commit_events:
             while True:
                 began = node.wall.monotonic()
-                while await bridge.run(node.files.exposed.step):
+                while await bridge.run(node.files.exposed_keys.step):
                     # Use at most half of the time, so that clients have priority.
                     await asyncio.sleep(node.wall.monotonic() - began)
                     began = node.wall.monotonic()
-                paths = {one.path for one in node.files.exposed.found if one.is_valid}
+                paths = {one.path for one in node.files.exposed_keys.found if one.is_valid}
                 for path in sorted(paths - logged):
                     log.error("a key of this cluster is exposed in a stored file", path=path)
                 logged = paths

@@ -97,7 +97,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             consistency=str(node.member.guarantees.terms.level),
             srv=None if node.srv_peers is None else node.srv_peers.state,
             search=None if node.search is None else await bridge.run(node.search.state),
-            exposed_keys=node.files.exposed.found,
+            exposed_keys=node.files.exposed_keys.found,
             held_back=node.repository.store.held_back,
             lost_packs=_not_ready_message(member.keeper.moves) if has_lost else None,
             full_disk=disk_warning(await bridge.run(disk_use, node.folder)),

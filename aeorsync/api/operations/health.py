@@ -17,7 +17,7 @@ async def health(call: Call) -> Json[HealthReply]:
     if call.node.member.shut_out.reason is not None:
         return json_response(HealthReply("unhealthy", __version__))
     status = disk_status(await bridge.run(disk_use, call.node.folder))
-    if status == "healthy" and any(key.is_valid for key in call.node.files.exposed.found):
+    if status == "healthy" and any(key.is_valid for key in call.node.files.exposed_keys.found):
         status = "degraded"  # only root sees the details, in GET /sync/status
     return json_response(HealthReply(status, __version__))
 

@@ -43,7 +43,7 @@ class Files:
         # Views of the trees that peers compare with theirs.
         self.comparison_views = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.
-        self.exposed = ExposedKeys(repository, accounts, key)
+        self.exposed_keys = ExposedKeys(repository, accounts, key)
         self.chunk_access = ChunkAccess(repository, wall)
         self.dav_reads = DavReads(repository)
         self.sorted_folders = SortedFolders()
