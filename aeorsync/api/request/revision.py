@@ -114,7 +114,7 @@ def find_root(
     view = node.repository.view()
     if root == view.head.root:
         # Retain the view, because the tree may change before it is read.
-        node.files.shelf.put(view)
+        node.files.paging_views.put(view)
         return view.head.root, view.head.graves
     view.close()
     for snapshot in snapshots(node.repository):

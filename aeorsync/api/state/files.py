@@ -48,7 +48,7 @@ class Files:
         self.dav_reads = DavReads(repository)
         self.sorted_folders = SortedFolders()
         # Views of trees that clients are reading page by page.
-        self.shelf = PinnedViews(_monotonic)
+        self.paging_views = PinnedViews(_monotonic)
         # Views of the trees that clients of live queries have.
         self.told = PinnedViews(
             _monotonic, LIVE_QUERY_MAX_VIEWS, LIVE_QUERY_HOLD_S, LIVE_QUERY_MAX_LAG

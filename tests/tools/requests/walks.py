@@ -76,7 +76,7 @@ def _dead_end(*_: object) -> Any:
 async def _node(folder: Path) -> Any:
     # What is kept for peers is kept for moments only, or collections would wait for it.
     async with running(folder) as outer:
-        outer.node.files.shelf = PinnedViews(lambda: time.monotonic() * 100)
+        outer.node.files.paging_views = PinnedViews(lambda: time.monotonic() * 100)
         bus: Bus[Committed] = outer.node.bus
         member = Member(
             outer.node.repository,

@@ -87,7 +87,7 @@ class Live:
         )
         accounts = Accounts(node.repository)
         files = Files(node.repository, accounts, KEY, wall)
-        files.shelf = PinnedViews(wall.monotonic)
+        files.paging_views = PinnedViews(wall.monotonic)
         answering = Answering(
             repository=node.repository,
             tree=node.repository,
