@@ -226,7 +226,7 @@ def _describe_version(node: Node, conflict: Conflict, version: Version) -> Versi
         mtime_ns=version.mtime,
         executable=version.executable,
         node_name=node.member.names().get(version.node),
-        author=node.files.authors.of(version),
+        author=node.files.authors.of_version(version),
     )
 
 

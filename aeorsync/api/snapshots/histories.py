@@ -167,7 +167,7 @@ def _kept(call: Call, one: PastVersion) -> Kept:
     is_missing = version.kind == Kind.FILE and bool(missing_chunks(node, version.content))
     return msgspec.structs.replace(
         describe_past_version(call.path, one),
-        author=node.files.authors.of(version),
+        author=node.files.authors.of_version(version),
         content_missing=is_missing or UNSET,
     )
 
@@ -213,5 +213,5 @@ def _row(call: Call, head: str, step: HistoryStep) -> HistoryRow:
         stamp=version.stamp,
         node_id=version.node,
         node_name=node.member.names().get(version.node),
-        author=node.files.authors.of(version),
+        author=node.files.authors.of_version(version),
     )

@@ -70,7 +70,7 @@ class Authors:
         self._known: tuple[int, Mapping[int, Author]] = (0, {})
         repository.follow(self._invalidate_cache, KEYS, USERS)
 
-    def of(self, version: Version) -> Author | None:
+    def of_version(self, version: Version) -> Author | None:
         """Return who wrote a version, or None if no key did or an older node accepted it.
 
         For a key that is no longer known, only the first digits of its id are available.
