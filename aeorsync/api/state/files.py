@@ -81,9 +81,9 @@ class Authors:
         """Return the author whose key has this mark (`core.dots`). See `of_version`."""
         if mark == dots.NOBODY:
             return None
-        return self._all().get(mark) or Author(key_id=f"{mark:08x}")
+        return self._authors_by_mark().get(mark) or Author(key_id=f"{mark:08x}")
 
-    def _all(self) -> Mapping[int, Author]:
+    def _authors_by_mark(self) -> Mapping[int, Author]:
         generation, known = self._known
         if generation != self._age:
             generation = self._age
