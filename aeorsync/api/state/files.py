@@ -66,7 +66,7 @@ class Authors:
     def __init__(self, repository: Repository, accounts: Accounts) -> None:
         """Read the keys and users when they are first needed, and again when they change."""
         self._accounts = accounts
-        self._age = 1
+        self._generation = 1
         self._known: tuple[int, Mapping[int, Author]] = (0, {})
         repository.follow(self._invalidate_cache, KEYS, USERS)
 
@@ -85,8 +85,8 @@ class Authors:
 
     def _authors_by_mark(self) -> Mapping[int, Author]:
         generation, known = self._known
-        if generation != self._age:
-            generation = self._age
+        if generation != self._generation:
+            generation = self._generation
             users = {user.user_id: user.username for user in self._accounts.users.all()}
             users[ROOT] = ROOT_NAME
             known = {
@@ -99,7 +99,7 @@ class Authors:
         return known
 
     def _invalidate_cache(self, _: list[Change]) -> None:
-        self._age += 1
+        self._generation += 1
 
 
 class SortedFolders:
