@@ -67,7 +67,7 @@ class Authors:
         """Read the keys and users when they are first needed, and again when they change."""
         self._accounts = accounts
         self._generation = 1
-        self._known: tuple[int, Mapping[int, Author]] = (0, {})
+        self._cache: tuple[int, Mapping[int, Author]] = (0, {})
         repository.follow(self._invalidate_cache, KEYS, USERS)
 
     def of_version(self, version: Version) -> Author | None:
@@ -84,7 +84,7 @@ class Authors:
         return self._authors_by_mark().get(mark) or Author(key_id=f"{mark:08x}")
 
     def _authors_by_mark(self) -> Mapping[int, Author]:
-        generation, known = self._known
+        generation, known = self._cache
         if generation != self._generation:
             generation = self._generation
             users = {user.user_id: user.username for user in self._accounts.users.all()}
@@ -95,7 +95,7 @@ class Authors:
                 )
                 for key in self._accounts.all()
             }
-            self._known = (generation, known)
+            self._cache = (generation, known)
         return known
 
     def _invalidate_cache(self, _: list[Change]) -> None:
