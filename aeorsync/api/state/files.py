@@ -111,30 +111,30 @@ class SortedFolders:
     """
 
     def __init__(self) -> None:
-        self._held: dict[bytes, tuple[list[bytes], int]] = {}
+        self._cache: dict[bytes, tuple[list[bytes], int]] = {}
         self._used: set[bytes] = set()
         self._lock = threading.Lock()
 
     def get(self, cache_key: bytes) -> list[bytes] | None:
         """Return the cached sorted keys, or None if the folder must be walked."""
         with self._lock:
-            found = self._held.pop(cache_key, None)
+            found = self._cache.pop(cache_key, None)
             if found is None:
                 return None
             self._used.add(cache_key)
-            self._held[cache_key] = found
+            self._cache[cache_key] = found
             return found[0]
 
     def keep(self, cache_key: bytes, keys: list[bytes], size: int) -> None:
         """Cache sorted keys of ``size`` bytes, evicting the least recently used."""
         with self._lock:
-            self._held[cache_key] = keys, size
+            self._cache[cache_key] = keys, size
             self._used.add(cache_key)
-            while sum(size for _, size in self._held.values()) > MAX_SORTED:
-                del self._held[next(iter(self._held))]
+            while sum(size for _, size in self._cache.values()) > MAX_SORTED:
+                del self._cache[next(iter(self._cache))]
 
     def rest(self) -> None:
         """Drop the keys that no request has used since the last call."""
         with self._lock:
-            self._held = {at: one for at, one in self._held.items() if at in self._used}
+            self._cache = {at: one for at, one in self._cache.items() if at in self._used}
             self._used = set()
