@@ -517,7 +517,7 @@ class LongListing(Response):
         found, total = folders.kept + others.kept, folders.count + others.count
         if self._order.limit is not None and len(found) == total:
             # A client that requests one page is likely to request the next.
-            self._node.files.sorted_folders.keep(question, found, folders.size + others.size)
+            self._node.files.sorted_folders.put(question, found, folders.size + others.size)
         return found, total
 
     def _serialize(

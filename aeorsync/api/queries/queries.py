@@ -209,7 +209,7 @@ def _sorted_page(node: Node, question: FileQuery, page: _Page, share: Share) -> 
         keys = page.choose(node.files.sorted_folders.get(name) or [])
         if keys is None:
             known, size = _sorted_keys(view, question, page, share)
-            node.files.sorted_folders.keep(name, known, size)
+            node.files.sorted_folders.put(name, known, size)
             keys = page.choose(known) or []
         found = (question.row(key[_VALUE:], view.live_data(key[_VALUE:])) for key in keys)
         rows = [row for row in found if row is not None]

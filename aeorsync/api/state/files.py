@@ -125,7 +125,7 @@ class SortedFolders:
             self._cache[cache_key] = found
             return found[0]
 
-    def keep(self, cache_key: bytes, keys: list[bytes], size: int) -> None:
+    def put(self, cache_key: bytes, keys: list[bytes], size: int) -> None:
         """Cache sorted keys of ``size`` bytes, evicting the least recently used."""
         with self._lock:
             self._cache[cache_key] = keys, size
