@@ -221,7 +221,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             if node.wall.monotonic() - last_trim > _CACHE_TRIM_S:
                 last_trim = node.wall.monotonic()
                 node.repository.rest()
-                node.files.sorted_folders.rest()
+                node.files.sorted_folders.evict_unused()
                 node.files.told.close_expired()
                 resources.release_memory()
             for item in due_schedule_items(

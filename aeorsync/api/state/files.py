@@ -133,7 +133,7 @@ class SortedFolders:
             while sum(size for _, size in self._cache.values()) > MAX_SORTED:
                 del self._cache[next(iter(self._cache))]
 
-    def rest(self) -> None:
+    def evict_unused(self) -> None:
         """Drop the keys that no request has used since the last call."""
         with self._lock:
             self._cache = {at: one for at, one in self._cache.items() if at in self._used}

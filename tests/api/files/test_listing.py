@@ -277,11 +277,11 @@ def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
     many("DELETE", f"/files{whole[-1]}")
     assert names() == whole[:-1]
     assert len(sorted_anew) == 3
-    many.here.node.files.sorted_folders.rest()
+    many.here.node.files.sorted_folders.evict_unused()
     names()
     assert len(sorted_anew) == 3
-    many.here.node.files.sorted_folders.rest()
-    many.here.node.files.sorted_folders.rest()
+    many.here.node.files.sorted_folders.evict_unused()
+    many.here.node.files.sorted_folders.evict_unused()
     names()
     assert len(sorted_anew) == 4
 
