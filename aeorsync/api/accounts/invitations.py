@@ -141,7 +141,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         may_write=request.may_write,
         user_id=user_id,
         is_for_node=request.is_for_node,
-        maker=caller.key_id,
+        inviter_key_id=caller.key_id,
     )
     url = await _reachable_url(call, request.address)
     made = node.invitations.make(terms, node.wall.monotonic())
@@ -159,7 +159,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
 async def show_invitation(call: Call) -> Json[InvitationState]:
     """Get the status of an invitation that the caller created."""
     found = _find_invitation(call)
-    if found.terms.maker != call.caller.key_id and not call.caller.is_root:
+    if found.terms.inviter_key_id != call.caller.key_id and not call.caller.is_root:
         raise NotFoundError("there is no such code")
     guest = found.guest
     reply = InvitationState(
@@ -264,12 +264,12 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
             token = tokens.mint(
-                node.signing_key, ROOT, issued=now, expires=now + _NODE_LIFE_S, key_id=terms.maker
+                node.signing_key, ROOT, issued=now, expires=now + _NODE_LIFE_S, key_id=terms.inviter_key_id
             )
             return Admission(name, token, None)
         text, record = new_key(_record(node, terms, _unused_label(name, keys)))
-        by = Intent(author=dots.NOBODY if terms.maker is None else dots.mark_of(terms.maker))
-        adding = await bridge.run(node.accounts.add, record, terms.maker, by)
+        by = Intent(author=dots.NOBODY if terms.inviter_key_id is None else dots.mark_of(terms.inviter_key_id))
+        adding = await bridge.run(node.accounts.add, record, terms.inviter_key_id, by)
         made = await bridge.await_result(adding)
         return Admission(made.label or name, text, made)
 
@@ -288,8 +288,8 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
     """Return the valid keys visible to the inviter. Fail if the inviter's key is invalid."""
     now = node.wall.now_ms()
     known: Sequence[KeyRecord] = node.accounts.all()
-    if terms.maker is not None:
-        inviter = node.accounts.by_id(terms.maker)
+    if terms.inviter_key_id is not None:
+        inviter = node.accounts.by_id(terms.inviter_key_id)
         if inviter is None or not inviter.usable(now):
             raise UnauthorizedError("the key that this code was made with has ended")
         if inviter.user_id != ROOT or inviter.is_limited:

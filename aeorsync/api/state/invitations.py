@@ -39,7 +39,7 @@ class InvitationTerms(msgspec.Struct, frozen=True):
     may_write: bool
     user_id: UUID  # the user that the key belongs to
     is_for_node: bool  # whether it lets a node join instead
-    maker: UUID | None  # the inviter's key; None for root without a key
+    inviter_key_id: UUID | None  # the inviter's key; None for root without a key
 
 
 class Admission(msgspec.Struct, frozen=True):
@@ -162,7 +162,7 @@ class Invitations:
         self._known = {
             number: one for number, one in self._known.items() if now < one.until + REPEAT_S
         }
-        own = [number for number, one in self._known.items() if one.terms.maker == terms.maker]
+        own = [number for number, one in self._known.items() if one.terms.inviter_key_id == terms.inviter_key_id]
         if len(own) >= MAX_OPEN:
             del self._known[own[0]]
         number = next(number for number in count(1) if number not in self._known)
