@@ -166,7 +166,7 @@ async def show_invitation(call: Call) -> Json[InvitationState]:
         state=found.state(call.node.wall.monotonic()),
         label=None if guest is None else guest.label,
         key_id=None if guest is None or guest.record is None else guest.record.key_id,
-        tries_left=found.tries,
+        tries_left=found.attempts_left,
     )
     return json_response(reply, headers=NO_STORE)
 

@@ -63,7 +63,7 @@ class Invitation:
         self.code = code
         self.terms = terms
         self.until = expires_at  # when the code expires, in monotonic seconds
-        self.tries = TRIES  # remaining wrong attempts
+        self.attempts_left = TRIES  # remaining wrong attempts
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
         self._wrong: dict[str, int] = {}  # remaining attempts after each wrong exchange
@@ -72,7 +72,7 @@ class Invitation:
 
     def is_open(self, now: float) -> bool:
         """Whether the code can be used."""
-        return self.tries > 0 and self._using is None and now < self.until
+        return self.attempts_left > 0 and self._using is None and now < self.until
 
     def state(self, now: float) -> str:
         """Return ``open``, ``used`` or ``ended``; it is open until its guest has a key."""
@@ -124,8 +124,8 @@ class Invitation:
         """Count a wrong attempt and return the remaining attempts, or 0 if the code has ended."""
         if not self.is_open(now):
             return 0
-        self.tries -= 1
-        return self.tries
+        self.attempts_left -= 1
+        return self.attempts_left
 
     async def use(self, by: str, admit: Admit, now: float) -> Admission:
         """Redeem the code.
