@@ -66,7 +66,7 @@ class Invitation:
         self.attempts_left = TRIES  # remaining wrong attempts
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
-        self._wrong: dict[str, int] = {}  # remaining attempts after each wrong exchange
+        self._failed_exchanges: dict[str, int] = {}  # remaining attempts after each wrong exchange
         self._using: tuple[str, asyncio.Task[Admission]] | None = None
         self._repeat_until = 0.0
 
@@ -103,16 +103,16 @@ class Invitation:
             StaleError: There is no such exchange. The guest can begin another.
             UnauthorizedError: The guest had a different code. The attempt is counted once.
         """
-        if exchange in self._wrong:
-            raise _code_rejected_error(self._wrong[exchange])
+        if exchange in self._failed_exchanges:
+            raise _code_rejected_error(self._failed_exchanges[exchange])
         secret = self._secrets.get(exchange)
         if secret is None:
             raise StaleError("this exchange is over; begin another one")
         plain = secret.open(sealed)
         if plain is None:
             del self._secrets[exchange]
-            self._wrong[exchange] = self.count_wrong(now)
-            raise _code_rejected_error(self._wrong[exchange])
+            self._failed_exchanges[exchange] = self.count_wrong(now)
+            raise _code_rejected_error(self._failed_exchanges[exchange])
         return secret, plain
 
     def check(self, code: Code, now: float) -> None:
