@@ -67,18 +67,18 @@ class Invitation:
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
         self._failed_exchanges: dict[str, int] = {}  # remaining attempts after each wrong exchange
-        self._using: tuple[str, asyncio.Task[Admission]] | None = None
+        self._redemption: tuple[str, asyncio.Task[Admission]] | None = None
         self._repeat_until = 0.0
 
     def is_open(self, now: float) -> bool:
         """Whether the code can be used."""
-        return self.attempts_left > 0 and self._using is None and now < self.until
+        return self.attempts_left > 0 and self._redemption is None and now < self.until
 
     def state(self, now: float) -> str:
         """Return ``open``, ``used`` or ``ended``; it is open until its guest has a key."""
         if self.guest is not None:
             return "used"
-        return "open" if self.is_open(now) or self._using is not None else "ended"
+        return "open" if self.is_open(now) or self._redemption is not None else "ended"
 
     async def begin_exchange(self, message: bytes, now: float) -> tuple[str, bytes]:
         """Begin an exchange. Return its name and the message for the guest."""
@@ -137,15 +137,15 @@ class Invitation:
             # A disconnect does not cancel this, because the client will retry for the response.
             task = asyncio.create_task(admit())
             task.add_done_callback(self._on_redeem_done)
-            self._using = by, task
+            self._redemption = by, task
             self._repeat_until = now + REPEAT_S
-        if self._using is None or self._using[0] != by or now >= self._repeat_until:
+        if self._redemption is None or self._redemption[0] != by or now >= self._repeat_until:
             raise _code_ended_error()
-        return await asyncio.shield(self._using[1])
+        return await asyncio.shield(self._redemption[1])
 
     def _on_redeem_done(self, task: asyncio.Task[Admission]) -> None:
         if task.cancelled() or task.exception() is not None:
-            self._using = None
+            self._redemption = None
         else:
             self.guest = task.result()
 
