@@ -68,7 +68,7 @@ class Invitation:
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
         self._failed_exchanges: dict[str, int] = {}  # remaining attempts after each wrong exchange
         self._redemption: tuple[str, asyncio.Task[Admission]] | None = None
-        self._repeat_until = 0.0
+        self._retry_deadline = 0.0
 
     def is_open(self, now: float) -> bool:
         """Whether the code can be used."""
@@ -138,8 +138,8 @@ class Invitation:
             task = asyncio.create_task(admit())
             task.add_done_callback(self._on_redeem_done)
             self._redemption = by, task
-            self._repeat_until = now + REPEAT_S
-        if self._redemption is None or self._redemption[0] != by or now >= self._repeat_until:
+            self._retry_deadline = now + REPEAT_S
+        if self._redemption is None or self._redemption[0] != by or now >= self._retry_deadline:
             raise _code_ended_error()
         return await asyncio.shield(self._redemption[1])
 
