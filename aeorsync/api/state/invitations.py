@@ -111,16 +111,16 @@ class Invitation:
         plain = secret.open(sealed)
         if plain is None:
             del self._secrets[exchange]
-            self._failed_exchanges[exchange] = self.count_wrong(now)
+            self._failed_exchanges[exchange] = self.count_wrong_attempt(now)
             raise _code_rejected_error(self._failed_exchanges[exchange])
         return secret, plain
 
     def check(self, code: Code, now: float) -> None:
         """Reject a code whose words differ, and count the wrong attempt."""
         if not compare_digest(code.words.encode(), self.code.words.encode()):
-            raise _code_rejected_error(self.count_wrong(now))
+            raise _code_rejected_error(self.count_wrong_attempt(now))
 
-    def count_wrong(self, now: float) -> int:
+    def count_wrong_attempt(self, now: float) -> int:
         """Count a wrong attempt and return the remaining attempts, or 0 if the code has ended."""
         if not self.is_open(now):
             return 0
