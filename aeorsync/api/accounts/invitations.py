@@ -273,7 +273,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         made = await bridge.await_result(adding)
         return Admission(made.label or name, text, made)
 
-    return await found.use(by, make, node.wall.monotonic())
+    return await found.redeem(by, make, node.wall.monotonic())
 
 
 def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:

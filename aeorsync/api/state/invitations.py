@@ -127,7 +127,7 @@ class Invitation:
         self.attempts_left -= 1
         return self.attempts_left
 
-    async def use(self, by: str, admit: Admit, now: float) -> Admission:
+    async def redeem(self, by: str, admit: Admit, now: float) -> Admission:
         """Redeem the code.
 
         ``admit`` creates the key. If that fails, the code remains usable. A retry with the same
