@@ -155,19 +155,19 @@ class Invitations:
 
     def __init__(self) -> None:
         # The oldest comes first.
-        self._known: dict[int, Invitation] = {}
+        self._by_number: dict[int, Invitation] = {}
 
     def make(self, terms: InvitationTerms, now: float) -> Invitation:
         """Create a code with the smallest unused number."""
-        self._known = {
-            number: one for number, one in self._known.items() if now < one.until + REPEAT_S
+        self._by_number = {
+            number: one for number, one in self._by_number.items() if now < one.until + REPEAT_S
         }
-        own = [number for number, one in self._known.items() if one.terms.inviter_key_id == terms.inviter_key_id]
+        own = [number for number, one in self._by_number.items() if one.terms.inviter_key_id == terms.inviter_key_id]
         if len(own) >= MAX_OPEN:
-            del self._known[own[0]]
-        number = next(number for number in count(1) if number not in self._known)
+            del self._by_number[own[0]]
+        number = next(number for number in count(1) if number not in self._by_number)
         invitation = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFE_S)
-        self._known[number] = invitation
+        self._by_number[number] = invitation
         return invitation
 
     def get(self, number: int) -> Invitation:
@@ -175,7 +175,7 @@ class Invitations:
 
         Raise if it is unknown.
         """
-        found = self._known.get(number)
+        found = self._by_number.get(number)
         if found is None:
             text = f"this node has no code {number}: it has ended, or another node made it"
             raise NotFoundError(text)
