@@ -30,7 +30,7 @@ class LinkTally:
 
     def __init__(self) -> None:
         """Start with an empty buffer."""
-        self._waiting: dict[UUID, tuple[KeyRecord, LinkUse]] = {}
+        self._buffered: dict[UUID, tuple[KeyRecord, LinkUse]] = {}
         self._written: dict[UUID, float] = {}
         self._has_some = asyncio.Event()
         self._is_failing = False
@@ -50,7 +50,7 @@ class LinkTally:
             return False
         self._written = {name: at for name, at in self._written.items() if now - at < _EVERY_S}
         self._written[key.key_id] = now
-        _, before = self._waiting.pop(key.key_id, (key, LinkUse()))
+        _, before = self._buffered.pop(key.key_id, (key, LinkUse()))
         await self._write(key, before + use, write)
         return True
 
@@ -64,8 +64,8 @@ class LinkTally:
     async def flush(self, write: Note) -> None:
         """Write all buffered uses."""
         self._has_some.clear()
-        for key_id in list(self._waiting):
-            if due := self._waiting.pop(key_id, None):
+        for key_id in list(self._buffered):
+            if due := self._buffered.pop(key_id, None):
                 await self._write(*due, write)
 
     async def _write(self, key: KeyRecord, use: LinkUse, write: Note) -> None:
@@ -83,10 +83,10 @@ class LinkTally:
             self._is_failing = False
 
     def _hold(self, key: KeyRecord, use: LinkUse) -> None:
-        self._waiting[key.key_id] = key, self.waiting(key.key_id) + use
+        self._buffered[key.key_id] = key, self.waiting(key.key_id) + use
         self._has_some.set()
 
     def waiting(self, key_id: UUID) -> LinkUse:
         """Return the uses of a link that are still to be written. Safe from any thread."""
-        found = self._waiting.get(key_id)
+        found = self._buffered.get(key_id)
         return LinkUse() if found is None else found[1]
