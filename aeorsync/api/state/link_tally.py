@@ -32,7 +32,7 @@ class LinkTally:
         """Start with an empty buffer."""
         self._buffered: dict[UUID, tuple[KeyRecord, LinkUse]] = {}
         self._written: dict[UUID, float] = {}
-        self._has_some = asyncio.Event()
+        self._has_buffered = asyncio.Event()
         self._is_failing = False
         self.unfinished = UnfinishedUploads()
 
@@ -57,13 +57,13 @@ class LinkTally:
     async def keep(self, write: Note) -> None:
         """Write buffered uses a second after they occur, until cancelled."""
         while True:
-            await self._has_some.wait()
+            await self._has_buffered.wait()
             await asyncio.sleep(_EVERY_S)
             await self.flush(write)
 
     async def flush(self, write: Note) -> None:
         """Write all buffered uses."""
-        self._has_some.clear()
+        self._has_buffered.clear()
         for key_id in list(self._buffered):
             if due := self._buffered.pop(key_id, None):
                 await self._write(*due, write)
@@ -84,7 +84,7 @@ class LinkTally:
 
     def _hold(self, key: KeyRecord, use: LinkUse) -> None:
         self._buffered[key.key_id] = key, self.waiting(key.key_id) + use
-        self._has_some.set()
+        self._has_buffered.set()
 
     def waiting(self, key_id: UUID) -> LinkUse:
         """Return the uses of a link that are still to be written. Safe from any thread."""
