@@ -102,7 +102,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     before = await bridge.run(call.node.accounts.public_links.use, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_be_done():
         before = LinkUse()  # the recorded use already includes this file
-    unfinished = call.node.limits.link_usage.unfinished
+    unfinished = call.node.limits.link_usage.unfinished_uploads
     meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)
     try:
         reply = await _store(call, link_visit, _Body(link_visit, headers, before, meter))

@@ -34,7 +34,7 @@ class LinkTally:
         self._written: dict[UUID, float] = {}
         self._has_buffered = asyncio.Event()
         self._is_failing = False
-        self.unfinished = UnfinishedUploads()
+        self.unfinished_uploads = UnfinishedUploads()
 
     async def count(self, key: KeyRecord, use: LinkUse, now: float, write: Note) -> bool:
         """Count a use of a link. Return whether it is the link's first use in this second.
