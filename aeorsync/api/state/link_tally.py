@@ -54,7 +54,7 @@ class LinkTally:
         await self._write(key, before + use, write)
         return True
 
-    async def keep(self, write: Note) -> None:
+    async def flush_periodically(self, write: Note) -> None:
         """Write buffered uses a second after they occur, until cancelled."""
         while True:
             await self._has_buffered.wait()
