@@ -46,7 +46,7 @@ class LinkTally:
             write: Stores the counts.
         """
         if now - self._written.get(key.key_id, -_EVERY_S) < _EVERY_S:
-            self._hold(key, use)
+            self._buffer(key, use)
             return False
         self._written = {name: at for name, at in self._written.items() if now - at < _EVERY_S}
         self._written[key.key_id] = now
@@ -78,11 +78,11 @@ class LinkTally:
                     reason=error.message,
                 )
             self._is_failing = True
-            self._hold(key, use)
+            self._buffer(key, use)
         else:
             self._is_failing = False
 
-    def _hold(self, key: KeyRecord, use: LinkUse) -> None:
+    def _buffer(self, key: KeyRecord, use: LinkUse) -> None:
         self._buffered[key.key_id] = key, self.waiting(key.key_id) + use
         self._has_buffered.set()
 
