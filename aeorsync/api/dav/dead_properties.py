@@ -58,7 +58,7 @@ class DeadProperties:
         self._node = node
         self._store = node.repository
         self._access = caller.access
-        self._payer = _ROOT_PAYER if caller.is_root else caller.payer
+        self._payer = _ROOT_PAYER if caller.is_root else caller.quota_account
         self._index = node.limits.dav_properties
         self._index.load(self._read_all)
 

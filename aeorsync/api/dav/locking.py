@@ -129,7 +129,7 @@ def _grant(call: Call, lock_info: Element, timeout_s: int, *, is_deep: bool) -> 
         is_deep=is_deep,
         timeout_s=timeout_s,
         until_ms=call.node.wall.now_ms() + 1000 * timeout_s,
-        payer=call.caller.payer,
+        payer=call.caller.quota_account,
     )
     gate.locks.add(granted)
     return granted, is_new

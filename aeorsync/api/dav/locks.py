@@ -47,7 +47,7 @@ class Lock(msgspec.Struct, frozen=True):
     is_deep: bool  # whether it covers all that is in a folder
     timeout_s: int  # seconds for which it was granted
     until_ms: int  # when it ends, in milliseconds since the Unix epoch
-    payer: bytes = b""  # `Caller.payer`; empty in records of versions without quotas
+    payer: bytes = b""  # `Caller.quota_account`; empty in records of versions without quotas
 
     def covers(self, path: TreePath) -> bool:
         """Whether a path is in its scope."""

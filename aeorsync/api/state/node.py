@@ -57,7 +57,7 @@ class Caller:
     secret: bytes = field(default=b"", repr=False, compare=False)
 
     @property
-    def payer(self) -> bytes:
+    def quota_account(self) -> bytes:
         """The account charged for memory and walk slots. Creating more keys adds no quota."""
         return self.owner if self.family is None else self.family.bytes
 
