@@ -249,7 +249,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
         raise ReadOnlyError(refusal)  # reject before the file is uploaded
     async with consistency.write_consistency(call, endpoint, idempotency) as confirmation:
         intent = Intent(
-            author=call.caller.mark,
+            author=call.caller.author_mark,
             refusal=lambda path: refusal or call.node.member.write_refusal_at(path),
             witness=confirmation.writer,
             is_alike=lambda: not call.node.repository.policies.table.has_writers,

@@ -122,7 +122,7 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
         headers.get(b"content-type"), paths.name(link_visit.path), head
     )
     mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
-    intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.mark)
+    intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.author_mark)
     await call.stop_if_repeated()
     # During the upload, the link may have expired or its folder may have moved.
     link_visit = await authenticate_visit(call)

@@ -67,7 +67,7 @@ class Caller:
         return (self.key_id or self.user).bytes
 
     @property
-    def mark(self) -> int:
+    def author_mark(self) -> int:
         """The caller's id as the author of versions; see `core.dots`."""
         return dots.NOBODY if self.key_id is None else dots.mark_of(self.key_id)
 
