@@ -232,7 +232,7 @@ class Authenticator:
             # Without its rules, the key would allow everything.
             raise DeniedError("This node cannot apply the rules of this API key")
         return record, Caller(
-            record.user_id, key_id=record.key_id, access=known.access, family=known.family
+            record.user_id, key_id=record.key_id, access=known.access, ancestor_key_id=known.family
         )
 
     async def _is_logged_out(self, key_id: UUID, session: str | None) -> bool:

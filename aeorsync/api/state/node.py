@@ -52,14 +52,14 @@ class Caller:
     # The token in the cookie of a browser; None for a caller with a bearer.
     session: RefreshToken | None = None
     # Id of the root-issued key from which the caller's key descends.
-    family: UUID | None = None
+    ancestor_key_id: UUID | None = None
     # `api_keys.secret_of` the key that was sent; empty for a caller with a token or a cookie.
     secret: bytes = field(default=b"", repr=False, compare=False)
 
     @property
     def quota_account(self) -> bytes:
         """The account charged for memory and walk slots. Creating more keys adds no quota."""
-        return self.owner if self.family is None else self.family.bytes
+        return self.owner if self.ancestor_key_id is None else self.ancestor_key_id.bytes
 
     @property
     def owner(self) -> bytes:
