@@ -122,7 +122,7 @@ def link_base_url(call: Call) -> str:
 async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkRequest) -> KeyRecord:
     """Convert the record of a new key into that of a public link."""
     node, path = call.node, paths.parse(request.path)
-    if not node.sharing.is_on:
+    if not node.sharing.is_enabled:
         raise DeniedError("public links are turned off at this node")
     _check(request)
     created = await bridge.run(_find, node, call.caller.access, path, hand_in=request.hand_in)

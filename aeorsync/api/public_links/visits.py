@@ -139,7 +139,7 @@ async def authenticate_visit(call: Call) -> Visit:
 
 
 def _find(node: Node, secret: str) -> tuple[KeyRecord, PublicLink, Access | None, LinkUse] | None:
-    if not node.sharing.is_on or not SECRET.match(secret):
+    if not node.sharing.is_enabled or not SECRET.match(secret):
         return None
     links = node.accounts.public_links
     key = links.find(secret)

@@ -88,7 +88,7 @@ class Joins(Protocol):
 class Sharing:
     """The node's settings for public links."""
 
-    is_on: bool = True
+    is_enabled: bool = True
     # Base URL of public links. None means the URL of the request.
     url: str | None = None
 
