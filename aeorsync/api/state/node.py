@@ -97,22 +97,22 @@ class PendingRequests:
     """Makes a retry wait while the original request is running. Used on one event loop."""
 
     def __init__(self) -> None:
-        self._ends: dict[bytes, asyncio.Future[None]] = {}
+        self._completions: dict[bytes, asyncio.Future[None]] = {}
 
     async def enter(self, name: bytes) -> None:
         """Start a request once no other with its name is running. `leave` must follow."""
         await self.wait_until_finished(name)
-        self._ends[name] = asyncio.get_running_loop().create_future()
+        self._completions[name] = asyncio.get_running_loop().create_future()
 
     async def wait_until_finished(self, name: bytes) -> None:
         """Wait until no request with this name is running."""
-        while (end := self._ends.get(name)) is not None:
+        while (end := self._completions.get(name)) is not None:
             # `wait` does not cancel the shared future when this request is cancelled.
             await asyncio.wait([end])
 
     def leave(self, name: bytes) -> None:
         """End the request that `enter` began."""
-        self._ends.pop(name).set_result(None)
+        self._completions.pop(name).set_result(None)
 
 
 async def own_name() -> str:
