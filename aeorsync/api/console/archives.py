@@ -51,7 +51,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     if not request.paths:
         raise BadRequestError("paths must not be empty")
     chosen = await zip_download.check_archive_paths(call, request.paths)
-    name = call.node.chosen.add(call.caller.owner, chosen, call.node.wall.monotonic())
+    name = call.node.download_selections.add(call.caller.owner, chosen, call.node.wall.monotonic())
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
 
 
@@ -68,7 +68,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
 async def send_archive(call: Call) -> Response:
     """Download a prepared archive, with the current content of its files."""
     name = call.request.path_params["name"]
-    chosen = call.node.chosen.find(call.caller.owner, name, call.node.wall.monotonic())
+    chosen = call.node.download_selections.find(call.caller.owner, name, call.node.wall.monotonic())
     if chosen is None:
         raise NotFoundError("this address is too old, or of another key; choose the files again")
     return await zip_download.archive(call, chosen)

@@ -141,7 +141,7 @@ class Node:
     folder: Path | None = None
     limits: Limits = field(default_factory=Limits)
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    chosen: DownloadSelections = field(
+    download_selections: DownloadSelections = field(
         default_factory=DownloadSelections
     )  # paths that browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
