@@ -42,7 +42,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
     await node.member.links.record_peer_filters(offer.header)
-    reply = await node.offers.receive_offer(node.repository, offer, policy)
+    reply = await node.push_receiver.receive_offer(node.repository, offer, policy)
     link = node.member.links.by_node_id(sender)
     if link is not None and reply.receipt is not None and not reply.problem_count:
         link.status.note_offer()
@@ -57,7 +57,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
     frames = _frames(call, _CHUNK_FRAME)
-    return json_response(await call.node.offers.receive_chunks(call.node.repository, frames))
+    return json_response(await call.node.push_receiver.receive_chunks(call.node.repository, frames))
 
 
 async def _frames(call: Call, max_frame: int) -> AsyncIterator[list[Frame]]:

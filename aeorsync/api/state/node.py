@@ -148,7 +148,7 @@ class Node:
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)
     # Receives changes from peers that this node cannot connect to.
-    offers: PushReceiver = field(default_factory=PushReceiver)
+    push_receiver: PushReceiver = field(default_factory=PushReceiver)
     tasks: TaskQueue = field(default_factory=TaskQueue)
     bulletins: TransientEvents = field(default_factory=TransientEvents)
     # Maximum hours between garbage collections. 0 disables automatic collection.

@@ -102,7 +102,7 @@ class Live:
             jwt_expiry=3600,
             started_ms=wall.now_ms(),
             sync_stats=tally,
-            offers=node.offers,
+            push_receiver=node.offers,
         )
         gate = StartupGate(wall)
         await member.start()
