@@ -76,7 +76,7 @@ class Cleaned(msgspec.Struct, frozen=True):
 
 def publish_event(node: Node, kind: str, payload: object) -> None:
     """Send an event to all event streams. Call it only in the event loop."""
-    node.bulletins.post(kind, node.wall.now_ms(), payload)
+    node.transient_events.post(kind, node.wall.now_ms(), payload)
     # An empty commit only wakes the streams, which then read the transient events.
     node.bus.publish(Committed(node.repository.head, ()))
 

@@ -150,7 +150,7 @@ class Node:
     # Receives changes from peers that this node cannot connect to.
     push_receiver: PushReceiver = field(default_factory=PushReceiver)
     tasks: TaskQueue = field(default_factory=TaskQueue)
-    bulletins: TransientEvents = field(default_factory=TransientEvents)
+    transient_events: TransientEvents = field(default_factory=TransientEvents)
     # Maximum hours between garbage collections. 0 disables automatic collection.
     gc_interval: int = 24
     underway: PendingRequests = field(default_factory=PendingRequests)
