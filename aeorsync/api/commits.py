@@ -174,7 +174,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
 async def _await_stored_response(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
     key = ResponseKey.of(owner, name)
-    await node.underway.wait_until_finished(key.name)
+    await node.pending_requests.wait_until_finished(key.name)
     return await bridge.run(find_stored_response, node, key)
 
 

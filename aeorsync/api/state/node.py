@@ -153,7 +153,7 @@ class Node:
     transient_events: TransientEvents = field(default_factory=TransientEvents)
     # Maximum hours between garbage collections. 0 disables automatic collection.
     gc_interval: int = 24
-    underway: PendingRequests = field(default_factory=PendingRequests)
+    pending_requests: PendingRequests = field(default_factory=PendingRequests)
     # Fingerprints of the cluster's previous signing keys. See `cluster`.
     formerly: tuple[str, ...] = ()
     # Base URL at which others reach the node; None when it does not know.

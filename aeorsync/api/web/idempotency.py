@@ -101,7 +101,7 @@ class IdempotentRequest:
         if not self._id or self._digest:
             return
         digest = self._hasher.digest(16)
-        await self._node.underway.enter(self._key.name)
+        await self._node.pending_requests.enter(self._key.name)
         self._digest = digest
         first, address = await bridge.run(find_stored_response, self._node, self._key), None
         if first is None and self._is_repeat:
@@ -129,7 +129,7 @@ class IdempotentRequest:
     def leave(self) -> None:
         """Mark the request as finished, so that a waiting retry can continue."""
         if self._digest:
-            self._node.underway.leave(self._key.name)
+            self._node.pending_requests.leave(self._key.name)
 
     def response_to_commit(self, reply: Callable[[T], Response]) -> StoredResponse | None:
         """Return the response to store in the commit, or None if there is no idempotency key.
