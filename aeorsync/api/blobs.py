@@ -104,7 +104,7 @@ async def config(call: Call) -> Json[ConfigReply]:
             deltas=True,
             packed=True,
             cluster=call.node.cluster,
-            formerly=call.node.formerly,
+            formerly=call.node.previous_fingerprints,
             remembers=True,
             exact_modes=True,
             origins=True,

@@ -270,7 +270,7 @@ async def _start(
         sync_stats=sync_stats,
         counters=counters,
         gc_interval=settings.gc_interval,
-        formerly=await bridge.run(former_names, data.repository, data.key),
+        previous_fingerprints=await bridge.run(former_names, data.repository, data.key),
         address=known_external_url(settings, port),
         nearby=partial(lan_host, settings),
         srv_peers=srv,

@@ -155,7 +155,7 @@ class Node:
     gc_interval: int = 24
     pending_requests: PendingRequests = field(default_factory=PendingRequests)
     # Fingerprints of the cluster's previous signing keys. See `cluster`.
-    formerly: tuple[str, ...] = ()
+    previous_fingerprints: tuple[str, ...] = ()
     # Base URL at which others reach the node; None when it does not know.
     address: str | None = None
     # Returns a name or address at which other machines in the network reach this one.
