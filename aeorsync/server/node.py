@@ -272,7 +272,7 @@ async def _start(
         gc_interval=settings.gc_interval,
         previous_fingerprints=await bridge.run(former_names, data.repository, data.key),
         address=known_external_url(settings, port),
-        nearby=partial(lan_host, settings),
+        find_lan_host=partial(lan_host, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
         called=tls.called,

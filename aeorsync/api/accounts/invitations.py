@@ -354,7 +354,7 @@ async def _reachable_url(call: Call, address: str | None) -> str:
         return parse_address(expand_address(address, request_url.partition(":")[0]))
     if not request_url.partition("://")[2].startswith(_LOOPBACK):
         return request_url
-    return call.node.address or replace_host(request_url, await call.node.nearby())
+    return call.node.address or replace_host(request_url, await call.node.find_lan_host())
 
 
 def _guest_command(url: str, made: Invitation) -> str:

@@ -159,7 +159,7 @@ class Node:
     # Base URL at which others reach the node; None when it does not know.
     address: str | None = None
     # Returns a name or address at which other machines in the network reach this one.
-    nearby: Callable[[], Awaitable[str]] = own_name
+    find_lan_host: Callable[[], Awaitable[str]] = own_name
     # Joins another cluster; None where no server runs that could restart.
     joiner: Joins | None = None
     # Peer connections discovered by SRV records. None if not configured.
