@@ -82,8 +82,8 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
 
 async def _leader_address(node: Node, endpoint: Endpoint, scope: Scope) -> str | None:
     """Return the leader's address, or None if this process can handle the request."""
-    await node.caretaker.catch_up()
-    address = node.caretaker.address
+    await node.leader.catch_up()
+    address = node.leader.address
     if address is None or not _needs_leader(node, endpoint, scope):
         return None
     if is_forwarded(scope):
@@ -96,7 +96,7 @@ def forward_for_repair(node: Node, scope: Scope) -> Response | None:
 
     Returns None if this process is the leader or the request is not a read.
     """
-    address = node.caretaker.address
+    address = node.leader.address
     if address is None or scope["method"] not in {"GET", "HEAD"}:
         return None
     return ForwardedResponse(node, address)
@@ -131,7 +131,7 @@ class ForwardedResponse(Response):
             try:
                 status, headers, pieces = await stack.enter_async_context(sent)
             except UnavailableError:
-                self._node.caretaker.is_unresponsive.set()
+                self._node.leader.is_unresponsive.set()
                 if not self._is_for_pages:
                     raise
                 status, headers, pieces = (

@@ -56,7 +56,7 @@ class LeaderElection:
             except AeorError as error:
                 log.warning("the shared store does not respond", reason=error.message)
                 return
-            self._node.caretaker.address = address
+            self._node.leader.address = address
             if self._store.has_lost:
                 log.warning("the database lost its last commits; this process is restarting")
                 self._restart()
@@ -85,7 +85,7 @@ class LeaderElection:
 
     async def run(self) -> None:
         """Check the lease periodically, and sooner if the leader does not respond."""
-        leader_unresponsive = self._node.caretaker.is_unresponsive
+        leader_unresponsive = self._node.leader.is_unresponsive
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(BEAT_S):
@@ -123,7 +123,7 @@ class LeaderElection:
                     async with asyncio.timeout(_POLL_S):
                         await notified.wait()
                 notified.clear()
-                await self._node.caretaker.catch_up()
+                await self._node.leader.catch_up()
         finally:
             self._commit_listener = None
             loop.remove_reader(listener.fileno())

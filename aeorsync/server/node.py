@@ -276,7 +276,7 @@ async def _start(
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
         called=tls.called,
-        caretaker=LeaderTracker(data.repository.catch_up),
+        leader=LeaderTracker(data.repository.catch_up),
         forwarder=Forwarder(tls.trust),
         search=open_search(settings, data, bus, wall),
         sharing=Sharing(settings.share, settings.share_url),

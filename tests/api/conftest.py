@@ -281,7 +281,7 @@ async def running(
         jwt_expiry=JWT_EXPIRY,
         started_ms=clock.now_ms(),
         folder=folder,
-        caretaker=LeaderTracker(repository.catch_up),
+        leader=LeaderTracker(repository.catch_up),
     )
     node = replace(node, **changes)
     gate = StartupGate(clock)

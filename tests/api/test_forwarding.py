@@ -38,7 +38,7 @@ class Pair:
 @pytest.fixture
 def both(there: Served, start: Start) -> Iterator[Pair]:
     second, stack = start(), AsyncExitStack()
-    second.here.node.caretaker.address = there.url
+    second.here.node.leader.address = there.url
     second.here.app._cors = there.here.app._cors = Cors(frozenset({"https://page.example"}))
     stack.push_async_callback(second.here.node.forwarder.close)
     other = second.run(stack.enter_async_context(served(second.here)))
@@ -101,7 +101,7 @@ async def test_event_stream_is_forwarded_and_ends_with_its_client(both: Pair) ->
     async with both.other.listen("/system/events") as stream:
         assert ((await stream.event()).kind, node.bus.listeners) == ("server_ready", 1)
         assert (await both.client.put("/files/a.txt", content=b"a")).status_code == 201
-        await node.caretaker.catch_up()  # `Caretaking` does so at once
+        await node.leader.catch_up()  # `Caretaking` does so at once
         assert (await stream.of("entries_created")).data["payload"]["entries"]
     async with both.other.listen("/query", None, {"type": "file"}) as stream:
         assert (await stream.event()).data["payload"]["path"] == "/a.txt"
@@ -159,19 +159,19 @@ async def test_unreachable_leader_gives_a_clear_error(
     monkeypatch.setattr("aeorsync.api.forwarding._SILENCE_S", 0)
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
-        both.other.here.node.caretaker.address = f"http://127.0.0.1:{deaf.getsockname()[1]}"
+        both.other.here.node.leader.address = f"http://127.0.0.1:{deaf.getsockname()[1]}"
         await refusal()
         assert (await both.client.put("/files/a.txt", content=b"a")).status_code == 201
     # Each process considers the other the leader, as happens briefly during a handover.
-    both.other.here.node.caretaker.address = both.caretaker.url
-    both.caretaker.here.node.caretaker.address = both.other.url
+    both.other.here.node.leader.address = both.caretaker.url
+    both.caretaker.here.node.leader.address = both.other.url
     assert "another process begins" in await refusal()
 
 
 async def test_read_of_a_lost_chunk_is_forwarded_to_the_leader_for_repair(both: Pair) -> None:
     node, data = both.caretaker.here.node, bytes(range(256)) * 100
     assert (await both.client.put("/files/a.bin", content=data)).status_code == 201
-    await node.caretaker.catch_up()
+    await node.leader.catch_up()
     store = node.repository.store
     kept = store.chunks([row.id for row in store.chunk_rows(b"", 1000)])
     lose(store, [chunk.id for chunk in kept])

@@ -168,7 +168,7 @@ class Node:
     sharing: Sharing = field(default_factory=Sharing)
     # Host names by which root callers reached the node over HTTPS.
     called: set[str] = field(default_factory=set)
-    caretaker: LeaderTracker = field(default_factory=LeaderTracker)
+    leader: LeaderTracker = field(default_factory=LeaderTracker)
     forwarder: Forwarder = field(default_factory=Forwarder)  # forwards requests to the leader
 
     @property
