@@ -88,7 +88,7 @@ async def prepare_if_large(
         call.share.reserve(_ENTRY_COST * count(_MAX_CHARGED))
         return repository.run_apart(operation, call.intent)
 
-    if not call.node.is_present or await bridge.run(count, limit + 1) <= limit:
+    if not call.node.is_current_tree or await bridge.run(count, limit + 1) <= limit:
         return operation
     # Wait for a slot regardless of the queue length, because this may be one step of several.
     return await call.node.limits.walks.run_continuation(prepare, call.share.owner)

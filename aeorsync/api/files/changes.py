@@ -200,7 +200,7 @@ async def prepare_move(
     def operation(draft: Draft) -> tuple[Kind, int]:
         _check_kind(draft, path, is_folder=is_folder)
         access, links = call.caller.access, call.node.accounts.public_links
-        if call.node.is_present:
+        if call.node.is_current_tree:
             return moves.move(draft, links, path, to, conditions, access=access, replaces=replaces)
         # Public links never expose a fork.
         return operations.rename(draft, path, to, conditions, access=access, replaces=replaces), 0
@@ -321,7 +321,7 @@ async def _begin_copy(
 async def snapshot_before_delete(call: Call, path: TreePath) -> None:
     """Take a snapshot before a deletion, if automatic snapshots are enabled for that."""
     repository, access = call.node.repository, call.caller.access
-    if not call.node.is_present:
+    if not call.node.is_current_tree:
         return  # in a fork nothing is lost
     if not (access.may(path, Op.DELETE) or access.may(path, Op.UPDATE)):
         return  # the request is about to be rejected

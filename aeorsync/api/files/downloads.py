@@ -257,7 +257,7 @@ async def _require_content(node: Node, request: ReadRequest, version_id: str) ->
 
 def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
     """Whether a version exists only in the history, so its data may be evicted. Blocking."""
-    if not node.is_present or node.repository.placement.has_lost:
+    if not node.is_current_tree or node.repository.placement.has_lost:
         return False
     with node.tree.view() as view:
         entry = view.live_entry(path)
@@ -278,7 +278,7 @@ def respond(node: Node, request: ReadRequest) -> Response:
             if found.entry is None or found.visible is None or found.kind == Kind.DIRECTORY:
                 return _folder_response(node, view, found, request)
             version = found.visible.winner
-            is_dated = found.path == found.requested_path and node.is_present
+            is_dated = found.path == found.requested_path and node.is_current_tree
             validators = Validators(
                 etag_headers.etag(node, found.path, found.entry),
                 found.entry.changed if is_dated else None,
@@ -338,7 +338,7 @@ def _find_requested_version(
     version = None if entry is None else entry.version(version_id)
     if version is not None and version.deleted:
         version = None  # a tombstone holds the deleted file, which the history may list
-    if version is None and node.is_present:
+    if version is None and node.is_current_tree:
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
         version = version or find_earlier_version(view, path, version_id, request.access)
         if snapshot is not None:

@@ -87,7 +87,7 @@ class Left(msgspec.Struct, frozen=True):
 
 def listen(call: Call, question: FileQuery, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
-    if not call.node.is_present:
+    if not call.node.is_current_tree:
         raise BadRequestError(
             "a live query follows the current tree: omit snapshot, version and fork"
         )

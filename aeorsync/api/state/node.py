@@ -172,7 +172,7 @@ class Node:
     forwarder: Forwarder = field(default_factory=Forwarder)  # forwards requests to the leader
 
     @property
-    def is_present(self) -> bool:
+    def is_current_tree(self) -> bool:
         """Whether the request is for the current tree."""
         return self.tree is self.repository
 
