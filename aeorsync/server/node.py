@@ -289,7 +289,7 @@ async def _start(
     await BackgroundServices(node, data, settings, srv, supervisor).begin(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
-    supervisor.start("link uses", partial(node.limits.link_usage.flush_periodically, node.note_link_use))
+    supervisor.start("link uses", partial(node.limits.link_usage.flush_periodically, node.record_link_use))
     supervisor.start("webdav reads", node.files.dav_reads.run)
     await stack.enter_async_context(
         ClusterPort(node, configured, settings).serving(cluster_listeners)
@@ -321,7 +321,7 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
     await node.member.stop()
     await node.forwarder.close()
     await web.stop()
-    await node.limits.link_usage.flush(node.note_link_use)
+    await node.limits.link_usage.flush(node.record_link_use)
     await node.files.dav_reads.flush()
 
 

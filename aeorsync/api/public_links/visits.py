@@ -199,7 +199,7 @@ async def count_download(visit: Visit) -> None:
     if visit.is_paid:
         return
     node, key = visit.call.node, visit.key
-    use, note = LinkUse(downloads=1, last_used_at=node.wall.now_ms()), node.note_link_use
+    use, note = LinkUse(downloads=1, last_used_at=node.wall.now_ms()), node.record_link_use
     if visit.link.downloads is not None:
         await bridge.await_result(note(key, use))
     elif not await node.limits.link_usage.count(key, use, node.wall.monotonic(), note):

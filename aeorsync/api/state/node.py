@@ -181,7 +181,7 @@ class Node:
         """The fingerprint that identifies the cluster: the same on all nodes, and no secret."""
         return self.signing_key.fingerprint
 
-    def note_link_use(self, key: KeyRecord, use: LinkUse) -> "Future[None]":
+    def record_link_use(self, key: KeyRecord, use: LinkUse) -> "Future[None]":
         """Count uses of a public link at this node, in a commit of their own."""
         return self.accounts.public_links.note(key, self.member.node_id, use)
 
