@@ -99,8 +99,8 @@ class DeadProperties:
             data = _RECORDS.form.encode(properties)
             cost = _cost(path, data)
             if old is not None and cost <= old.cost:
-                self._write(path, created, data, old.payer)
-            elif self.has_room(cost - (old.cost if old and old.payer == self._payer else 0)):
+                self._write(path, created, data, old.quota_account)
+            elif self.has_room(cost - (old.cost if old and old.quota_account == self._payer else 0)):
                 self._write(path, created, data, self._payer)
             else:
                 raise _quota_error()
@@ -114,17 +114,17 @@ class DeadProperties:
         """Remove the unused records of the caller, or of everyone if the node is short of room."""
         is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
         records = self._index.inside(ROOT)
-        self.remove_unused(one for one in records if is_short or one.payer == self._payer)
+        self.remove_unused(one for one in records if is_short or one.quota_account == self._payer)
 
     def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Copy the records inside a path to where it is about to be moved, which is reserved."""
         for record in self._in_use(records):
             with self._index.writing:
-                used = self._index.cost_of(record.payer)
-                if record.payer != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
+                used = self._index.cost_of(record.quota_account)
+                if record.quota_account != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
                     raise _quota_error()
                 if data := self._store.note(_RECORDS.space, record.name):
-                    self._write(_rebased(record, path, to), record.value, data, record.payer)
+                    self._write(_rebased(record, path, to), record.value, data, record.quota_account)
 
     def finish_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Give their properties to moved files that got another creation time, as in a save."""
@@ -136,7 +136,7 @@ class DeadProperties:
                 if has_left and created is not None and created != record.value:
                     prepared = self._store.note(_RECORDS.space, _name(target, record.value))
                     if prepared:
-                        self._write(target, created, prepared, record.payer)
+                        self._write(target, created, prepared, record.quota_account)
 
     def copy(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Give a new copy the properties that the caller may read, as far as there is room."""
@@ -171,7 +171,7 @@ class DeadProperties:
         name = _name(path, created)
         old = self._index.get(name)
         # The payer comes first and goes last, so that a crash cannot charge a record to root.
-        if payer != (old.payer if old else _ROOT_PAYER):
+        if payer != (old.quota_account if old else _ROOT_PAYER):
             self._store.set_note(_PAYERS.space, name, payer or None)
         self._store.set_note(_RECORDS.space, name, data)
         self._index.put(IndexEntry(name, path, payer, _cost(path, data), created))
@@ -179,7 +179,7 @@ class DeadProperties:
     def _remove(self, record: Record) -> None:
         _RECORDS.at(record.name).remove(self._store)
         self._index.remove(record.name)
-        if record.payer != _ROOT_PAYER:
+        if record.quota_account != _ROOT_PAYER:
             _PAYERS.at(record.name).remove(self._store)
 
     def _read_all(self) -> Iterator[Record]:

@@ -195,7 +195,7 @@ class Locks:
         index = self._index
 
         def is_over_quota() -> bool:
-            return index.cost_of(new.payer) + new.cost > MAX_PER_CALLER
+            return index.cost_of(new.quota_account) + new.cost > MAX_PER_CALLER
 
         def fits() -> bool:
             return not is_over_quota() and index.total_cost + new.cost <= MAX_LOCKS
@@ -204,7 +204,7 @@ class Locks:
             return
         ended = [one for one in index.inside(ROOT) if one.value.until_ms <= self._now_ms]
         for entry in sorted(ended, key=lambda one: one.value.until_ms):
-            if entry.payer == new.payer or not is_over_quota():
+            if entry.quota_account == new.quota_account or not is_over_quota():
                 self.remove(entry.value)
             if fits():
                 return

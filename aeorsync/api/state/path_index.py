@@ -24,7 +24,7 @@ class IndexEntry(Generic[T]):
 
     name: str  # its name in the store
     path: TreePath
-    payer: bytes  # the caller whose quota it uses
+    quota_account: bytes  # the caller whose quota it uses
     cost: int
     value: T
 
@@ -92,7 +92,7 @@ class PathIndex(Generic[T]):
                 insort(self._paths, entry.path)
             self._by_path.setdefault(entry.path, {})[entry.name] = entry
             self._by_name[entry.name] = entry
-            self._costs[entry.payer] += entry.cost
+            self._costs[entry.quota_account] += entry.cost
             self.total_cost += entry.cost
 
     def remove(self, name: str) -> None:
@@ -123,7 +123,7 @@ class PathIndex(Generic[T]):
         entry = self._by_name.pop(name, None)
         if entry is None:
             return
-        self._costs[entry.payer] -= entry.cost
+        self._costs[entry.quota_account] -= entry.cost
         self.total_cost -= entry.cost
         del self._by_path[entry.path][name]
         if not self._by_path[entry.path]:
