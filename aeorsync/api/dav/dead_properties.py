@@ -79,7 +79,7 @@ class DeadProperties:
             FullError: The path would have too many.
         """
         self.remove_unused(self._index.visit_next(_CHECKED_PER_WRITE))
-        with self._index.writing:
+        with self._index.write_lock:
             with self._node.tree.view() as view:
                 created = _creation_time(view, path)
             if created is None:
@@ -119,7 +119,7 @@ class DeadProperties:
     def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Copy the records inside a path to where it is about to be moved, which is reserved."""
         for record in self._in_use(records):
-            with self._index.writing:
+            with self._index.write_lock:
                 used = self._index.cost_of(record.quota_account)
                 if record.quota_account != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
                     raise _quota_error()
@@ -130,7 +130,7 @@ class DeadProperties:
         """Give their properties to moved files that got another creation time, as in a save."""
         for record in records:
             target = _rebased(record, path, to)
-            with self._index.writing, self._node.tree.view() as view:
+            with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
                 has_left = _creation_time(view, record.path) != record.value
                 if has_left and created is not None and created != record.value:
@@ -144,7 +144,7 @@ class DeadProperties:
             if not self._access.may(record.path, Op.READ):
                 continue
             target = _rebased(record, path, to)
-            with self._index.writing, self._node.tree.view() as view:
+            with self._index.write_lock, self._node.tree.view() as view:
                 created = _creation_time(view, target)
                 data = self._store.note(_RECORDS.space, record.name)
                 if created is not None and data and self.has_room(_cost(target, data)):
@@ -155,7 +155,7 @@ class DeadProperties:
         with self._node.tree.view() as view:
             unused = [one for one in records if _creation_time(view, one.path) != one.value]
         for record in unused:
-            with self._index.writing:
+            with self._index.write_lock:
                 # In this order: a move ends its reservation only after its commit.
                 if not self._index.is_reserved(record.path) and not self._in_use([record]):
                     self._remove(record)

@@ -109,14 +109,14 @@ class Locks:
     def add(self, lock: Lock) -> None:
         """Grant a lock to the caller, if no other conflicts with it; durable on return."""
         self._check_conflicts(lock)  # may be slow, so first run it without the mutex
-        with self._index.writing:
+        with self._index.write_lock:
             self._check_conflicts(lock)
             self._make_room(_to_index_entry(lock))
             self._write(lock)
 
     def refresh(self, token: str, path: TreePath, timeout_s: int) -> Lock | None:
         """Extend a lock of the caller that covers a path; None if it has no such lock."""
-        with self._index.writing:
+        with self._index.write_lock:
             lock = self.find(token, path)
             if lock is None or lock.holder != self._caller.owner:
                 return None
@@ -129,7 +129,7 @@ class Locks:
 
     def remove(self, lock: Lock) -> None:
         """Remove a lock; durable on return."""
-        with self._index.writing:
+        with self._index.write_lock:
             _RECORDS.at(lock.token).remove(self._node.repository)
             self._index.remove(lock.token)
 
@@ -211,7 +211,7 @@ class Locks:
         raise FullError("there are too many locks; nothing was changed; unlock some files")
 
     def _remove_ended(self, lock: Lock) -> None:
-        with self._index.writing:
+        with self._index.write_lock:
             if self.get(lock.token) is lock:  # otherwise it was refreshed a moment ago
                 self.remove(lock)
 

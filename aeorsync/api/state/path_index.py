@@ -34,7 +34,7 @@ class PathIndex(Generic[T]):
 
     def __init__(self) -> None:
         # Held while one record is checked and written, so that store and index agree.
-        self.writing = threading.RLock()
+        self.write_lock = threading.RLock()
         self.total_cost = 0
         self._mutex = threading.Lock()
         self._is_loaded = False
@@ -49,7 +49,7 @@ class PathIndex(Generic[T]):
         """Fill the index, unless that was done before. Blocking."""
         if self._is_loaded:
             return
-        with self.writing:
+        with self.write_lock:
             for entry in () if self._is_loaded else sorted(read_all(), key=lambda one: one.path):
                 self.put(entry)
             self._is_loaded = True
