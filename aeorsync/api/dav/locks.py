@@ -93,7 +93,7 @@ class Locks:
         """
         met = self._overlapping(path, is_deep=is_deep)
         if is_new and path != ROOT:
-            met += [one.value for one in self._index.at([parent(path)]) if not one.value.is_deep]
+            met += [one.value for one in self._index.entries_at([parent(path)]) if not one.value.is_deep]
         own = self._caller.owner
         shown = {one.token: one for one in met if one.token in tokens and one.holder == own}
         # A client with one of several shared locks may write.
@@ -142,13 +142,13 @@ class Locks:
     def _covering(self, path: TreePath) -> list[Lock]:
         if not self._index.total_cost:
             return []
-        entries = self._index.at({path: None, **dict.fromkeys(ancestors(path)), ROOT: None})
+        entries = self._index.entries_at({path: None, **dict.fromkeys(ancestors(path)), ROOT: None})
         return [one.value for one in entries if one.value.covers(path)]
 
     def _overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
         """Return the visible locks that cover a path or, with ``is_deep``, are inside it."""
         above = [one for one in self._covering(path) if one.path != path]
-        entries = self._index.inside(path) if is_deep else self._index.at([path])
+        entries = self._index.inside(path) if is_deep else self._index.entries_at([path])
         return above + [one.value for one in entries if not self._is_hidden(one.path)]
 
     def _is_hidden(self, path: TreePath) -> bool:

@@ -58,7 +58,7 @@ class PathIndex(Generic[T]):
         """Return the entry with a name."""
         return self._by_name.get(name)
 
-    def at(self, paths: Iterable[TreePath]) -> list[IndexEntry[T]]:
+    def entries_at(self, paths: Iterable[TreePath]) -> list[IndexEntry[T]]:
         """Return the entries of exactly these paths."""
         with self._mutex:
             return self._entries(paths)
