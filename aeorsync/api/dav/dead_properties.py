@@ -69,7 +69,7 @@ class DeadProperties:
 
     def inside(self, path: TreePath) -> list[Record]:
         """Return the records of a path and of everything below it."""
-        return self._index.inside(path)
+        return self._index.entries_under(path)
 
     def update(self, path: TreePath, changes: Mapping[str, str | None]) -> None:
         """Set properties of a path, and remove those whose value is None; durable on return.
@@ -113,7 +113,7 @@ class DeadProperties:
     def reclaim(self) -> None:
         """Remove the unused records of the caller, or of everyone if the node is short of room."""
         is_short = self._index.total_cost + MAX_PER_CALLER > MAX_TOTAL
-        records = self._index.inside(ROOT)
+        records = self._index.entries_under(ROOT)
         self.remove_unused(one for one in records if is_short or one.quota_account == self._payer)
 
     def prepare_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:

@@ -135,7 +135,7 @@ class Locks:
 
     def remove_inside(self, path: TreePath) -> None:
         """Remove the locks of an entry that the caller has deleted or moved away."""
-        for entry in self._index.inside(path):
+        for entry in self._index.entries_under(path):
             if not self._is_hidden(entry.path):
                 self.remove(entry.value)
 
@@ -148,7 +148,7 @@ class Locks:
     def _overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:
         """Return the visible locks that cover a path or, with ``is_deep``, are inside it."""
         above = [one for one in self._covering(path) if one.path != path]
-        entries = self._index.inside(path) if is_deep else self._index.entries_at([path])
+        entries = self._index.entries_under(path) if is_deep else self._index.entries_at([path])
         return above + [one.value for one in entries if not self._is_hidden(one.path)]
 
     def _is_hidden(self, path: TreePath) -> bool:
@@ -202,7 +202,7 @@ class Locks:
 
         if fits():
             return
-        ended = [one for one in index.inside(ROOT) if one.value.until_ms <= self._now_ms]
+        ended = [one for one in index.entries_under(ROOT) if one.value.until_ms <= self._now_ms]
         for entry in sorted(ended, key=lambda one: one.value.until_ms):
             if entry.quota_account == new.quota_account or not is_over_quota():
                 self.remove(entry.value)

@@ -63,7 +63,7 @@ class PathIndex(Generic[T]):
         with self._mutex:
             return self._entries(paths)
 
-    def inside(self, folder: TreePath) -> list[IndexEntry[T]]:
+    def entries_under(self, folder: TreePath) -> list[IndexEntry[T]]:
         """Return the entries of a path and of everything below it."""
         with self._mutex:
             if folder == ROOT:
