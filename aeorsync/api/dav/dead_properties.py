@@ -78,7 +78,7 @@ class DeadProperties:
             QuotaError: The quota is used up; `reclaim` may help.
             FullError: The path would have too many.
         """
-        self.remove_unused(self._index.visit_next(_CHECKED_PER_WRITE))
+        self.remove_unused(self._index.next_round_robin(_CHECKED_PER_WRITE))
         with self._index.write_lock:
             with self._node.tree.view() as view:
                 created = _creation_time(view, path)

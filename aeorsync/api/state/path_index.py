@@ -72,7 +72,7 @@ class PathIndex(Generic[T]):
             start, end = (bisect_left(self._paths, folder + suffix) for suffix in "/0")
             return self._entries([folder, *self._paths[start:end]])
 
-    def visit_next(self, count: int) -> list[IndexEntry[T]]:
+    def next_round_robin(self, count: int) -> list[IndexEntry[T]]:
         """Return the entries of a few paths; repeated calls cycle through all paths."""
         with self._mutex:
             start = bisect_right(self._paths, self._last_visited)
