@@ -27,7 +27,7 @@ async def moving_annotations(call: Call, path: TreePath, to: TreePath) -> AsyncI
     dead = await run(DeadProperties, call.node, call.caller)
     await _remove_unused(call, dead, to)
     try:
-        with call.node.limits.dav_properties.reserving(to):
+        with call.node.limits.dav_properties.reserve_destination(to):
             records = dead.inside(path)
             await _process(call, records, partial(dead.prepare_move, path=path, to=to))
             yield

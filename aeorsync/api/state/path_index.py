@@ -101,7 +101,7 @@ class PathIndex(Generic[T]):
             self._remove(name)
 
     @contextmanager
-    def reserving(self, folder: TreePath) -> Iterator[None]:
+    def reserve_destination(self, folder: TreePath) -> Iterator[None]:
         """Mark a path, and everything below it, as the destination of a move in progress."""
         with self._mutex:
             self._reserved.append(folder)
