@@ -110,7 +110,7 @@ async def sign_in(call: Call) -> Json[Session]:
 async def _check_link(call: Call, code: str) -> KeyRecord:
     """Redeem a sign-in link and return the record of its API key."""
     node = call.node
-    key_id = node.sign_in_links.take(code, node.wall.monotonic())
+    key_id = node.sign_in_links.redeem(code, node.wall.monotonic())
     record = None if key_id is None else await bridge.run(node.accounts.by_id, key_id)
     if record is None:
         node.count_failed_login(call.request.scope)

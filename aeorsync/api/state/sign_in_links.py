@@ -37,7 +37,7 @@ class SignInLinks:
         self._links[_digest(code)] = key_id, now + LIFE_S
         return code
 
-    def take(self, code: str, now: float) -> UUID | None:
+    def redeem(self, code: str, now: float) -> UUID | None:
         """Redeem a link and return its API key, or None if it is used, expired or unknown."""
         key_id, until = self._links.pop(_digest(code), (None, 0.0))
         return key_id if now < until else None

@@ -66,5 +66,5 @@ def test_too_many_links_evict_the_oldest_and_codes_are_not_stored_in_plain() -> 
     others = links.make(other, 0.0)
     assert others not in repr(links._links)
     codes = [links.make(mine, 0.0) for _ in range(MAX_LINKS + 1)]
-    assert [links.take(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS
-    assert links.take(others, 1.0) == other
+    assert [links.redeem(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS
+    assert links.redeem(others, 1.0) == other
