@@ -83,7 +83,7 @@ class TaskQueue:
 
     def __init__(self) -> None:
         self._wall: WallClock | None = None
-        self._book: TaskStore | None = None
+        self._task_store: TaskStore | None = None
         self._cron: ScheduleStore | None = None
         self._on_change: StatusCallback = lambda _: None
         self._wake = asyncio.Event()
@@ -96,13 +96,13 @@ class TaskQueue:
         self, store: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
     ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
-        self._book, self._cron, self._wall, self._on_change = store, cron, wall, on_change
+        self._task_store, self._cron, self._wall, self._on_change = store, cron, wall, on_change
 
     @property
     def _open(self) -> tuple[TaskStore, WallClock]:
-        if self._book is None or self._wall is None:
+        if self._task_store is None or self._wall is None:
             raise UnavailableError("this node runs no tasks now; try again later")
-        return self._book, self._wall
+        return self._task_store, self._wall
 
     @property
     def schedule(self) -> ScheduleStore:
