@@ -84,7 +84,7 @@ class TaskQueue:
     def __init__(self) -> None:
         self._wall: WallClock | None = None
         self._task_store: TaskStore | None = None
-        self._cron: ScheduleStore | None = None
+        self._schedule_store: ScheduleStore | None = None
         self._on_change: StatusCallback = lambda _: None
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -96,7 +96,7 @@ class TaskQueue:
         self, store: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
     ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
-        self._task_store, self._cron, self._wall, self._on_change = store, cron, wall, on_change
+        self._task_store, self._schedule_store, self._wall, self._on_change = store, cron, wall, on_change
 
     @property
     def _open(self) -> tuple[TaskStore, WallClock]:
@@ -107,9 +107,9 @@ class TaskQueue:
     @property
     def schedule(self) -> ScheduleStore:
         """The schedule of automatic tasks. Modify it only through `update_schedule`."""
-        if self._cron is None:
+        if self._schedule_store is None:
             raise UnavailableError("this node has no schedule now; try again later")
-        return self._cron
+        return self._schedule_store
 
     async def update_schedule(self, change: Callable[[ScheduleStore], T]) -> T:
         """Update the schedule. The change is durable on return."""
