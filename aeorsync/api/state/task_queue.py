@@ -90,7 +90,7 @@ class TaskQueue:
         self._lock = asyncio.Lock()
         self._running: tuple[str, TaskControl] | None = None
         # The outcome of the last task, until it is written to the task's record.
-        self._ended: tuple[str, dict[str, Any]] | None = None
+        self._unsaved_outcome: tuple[str, dict[str, Any]] | None = None
 
     def open(
         self, store: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
@@ -163,9 +163,9 @@ class TaskQueue:
         """
         store, _ = self._open
         while True:
-            if self._ended is not None:
-                await self._change(self._ended[0], **self._ended[1])
-                self._ended = None
+            if self._unsaved_outcome is not None:
+                await self._change(self._unsaved_outcome[0], **self._unsaved_outcome[1])
+                self._unsaved_outcome = None
             waiting = [task for task in reversed(store.all()) if task.status == "pending"]
             if waiting:
                 await self._run_task(waiting[0], run)
@@ -182,7 +182,7 @@ class TaskQueue:
             if task.status == "running":
                 changes = await _outcome(run, task, control)
                 changes |= {"completed_at": wall.now_ms(), "checkpoint": control.step}
-                self._ended = task.id, changes
+                self._unsaved_outcome = task.id, changes
         finally:
             self._running = None
 
