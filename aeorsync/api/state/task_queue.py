@@ -99,7 +99,7 @@ class TaskQueue:
         self._task_store, self._schedule_store, self._wall, self._on_change = store, cron, wall, on_change
 
     @property
-    def _open(self) -> tuple[TaskStore, WallClock]:
+    def _store_and_clock(self) -> tuple[TaskStore, WallClock]:
         if self._task_store is None or self._wall is None:
             raise UnavailableError("this node runs no tasks now; try again later")
         return self._task_store, self._wall
@@ -119,11 +119,11 @@ class TaskQueue:
 
     def all(self) -> list[Task]:
         """Return all tasks, newest first."""
-        return self._open[0].all()
+        return self._store_and_clock[0].all()
 
     def get(self, task_id: str) -> Task:
         """Return one task."""
-        return self._open[0].get(task_id)
+        return self._store_and_clock[0].get(task_id)
 
     def control(self, task_id: str) -> TaskControl | None:
         """Return the `TaskControl` of a task while it runs; None for any other."""
@@ -136,7 +136,7 @@ class TaskQueue:
             ConflictError: Too many tasks wait.
             UnavailableError: The node runs no tasks now.
         """
-        store, wall = self._open
+        store, wall = self._store_and_clock
         async with self._lock:
             task = await bridge.run(store.add, task_type, args, wall.now_ms(), cron)
         self._on_change(task)
@@ -149,7 +149,7 @@ class TaskQueue:
         if not task.is_open:
             raise ConflictError(f"the task has ended already: it is {task.status}")
         changed = await self._change(
-            task_id, status="cancelled", completed_at=self._open[1].now_ms()
+            task_id, status="cancelled", completed_at=self._store_and_clock[1].now_ms()
         )
         control = self.control(task_id)
         if control is not None:
@@ -161,7 +161,7 @@ class TaskQueue:
 
         Fails if a record cannot be written, and resumes at that point when it is called again.
         """
-        store, _ = self._open
+        store, _ = self._store_and_clock
         while True:
             if self._unsaved_outcome is not None:
                 await self._change(self._unsaved_outcome[0], **self._unsaved_outcome[1])
@@ -174,7 +174,7 @@ class TaskQueue:
                 await self._wake.wait()
 
     async def _run_task(self, task: Task, run: Run) -> None:
-        wall = self._open[1]
+        wall = self._store_and_clock[1]
         control = TaskControl(wall.monotonic)
         self._running = task.id, control
         try:
@@ -188,7 +188,7 @@ class TaskQueue:
 
     async def _change(self, task_id: str, **changes: Any) -> Task:  # noqa: ANN401 - of Task
         """Change a task unless it has ended, and return it."""
-        store, _ = self._open
+        store, _ = self._store_and_clock
         async with self._lock:
             task = store.get(task_id)
             if not task.is_open:
