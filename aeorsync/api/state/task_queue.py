@@ -148,7 +148,7 @@ class TaskQueue:
         task = self.get(task_id)
         if not task.is_open:
             raise ConflictError(f"the task has ended already: it is {task.status}")
-        changed = await self._change(
+        changed = await self._update_task(
             task_id, status="cancelled", completed_at=self._store_and_clock[1].now_ms()
         )
         control = self.control(task_id)
@@ -164,7 +164,7 @@ class TaskQueue:
         store, _ = self._store_and_clock
         while True:
             if self._unsaved_outcome is not None:
-                await self._change(self._unsaved_outcome[0], **self._unsaved_outcome[1])
+                await self._update_task(self._unsaved_outcome[0], **self._unsaved_outcome[1])
                 self._unsaved_outcome = None
             waiting = [task for task in reversed(store.all()) if task.status == "pending"]
             if waiting:
@@ -178,7 +178,7 @@ class TaskQueue:
         control = TaskControl(wall.monotonic)
         self._running = task.id, control
         try:
-            task = await self._change(task.id, status="running", started_at=wall.now_ms())
+            task = await self._update_task(task.id, status="running", started_at=wall.now_ms())
             if task.status == "running":
                 changes = await _outcome(run, task, control)
                 changes |= {"completed_at": wall.now_ms(), "checkpoint": control.step}
@@ -186,7 +186,7 @@ class TaskQueue:
         finally:
             self._running = None
 
-    async def _change(self, task_id: str, **changes: Any) -> Task:  # noqa: ANN401 - of Task
+    async def _update_task(self, task_id: str, **changes: Any) -> Task:  # noqa: ANN401 - of Task
         """Change a task unless it has ended, and return it."""
         store, _ = self._store_and_clock
         async with self._lock:
