@@ -75,7 +75,7 @@ class UploadMeter:
         self._hash = hasher()
         self._blocks: list[bytes] = []
         self._partial = 0  # bytes since the last whole block
-        self._require_room(0)
+        self._check_quota(0)
 
     def add(self, data: bytes) -> None:
         """Count the next bytes before they are stored; raises `TooLargeError` for too many."""
@@ -84,7 +84,7 @@ class UploadMeter:
             self._hash.update(rest[:needed])
             name, rest = self._hash.digest(), rest[needed:]
             if not self._uploads.release(self._link, name):
-                self._require_room(_BLOCK)
+                self._check_quota(_BLOCK)
             self._uploads.charge(self._link, name, _BLOCK, self._wall.now_ms())
             self._blocks.append(name)
             self._partial = 0
@@ -104,7 +104,7 @@ class UploadMeter:
         if size:
             self._uploads.charge(self._link, name, size, now_ms)
 
-    def _require_room(self, size: int) -> None:
+    def _check_quota(self, size: int) -> None:
         if self._uploads.total(self._link, self._wall.now_ms()) + size > self._limit:
             raise TooLargeError(
                 "too many uploads to this link are unfinished or have failed; the file was not"
