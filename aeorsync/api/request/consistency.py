@@ -78,7 +78,7 @@ async def write_consistency(
     if endpoint.path.endswith("{path:path}"):
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
             path = call.path
-    is_about_files = endpoint.sees is not Revisions.ANYTHING
+    is_about_files = endpoint.sees is not Revisions.UNUSED
     writer = await guarantees.begin(
         level, path, idempotency.may_be_done, is_about_files=is_about_files
     )

@@ -121,7 +121,7 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
 def _parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
-    return _ANYWHERE.union(own, () if endpoint.sees is Revisions.ANYTHING else _REVISIONS)
+    return _ANYWHERE.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISIONS)
 
 
 async def _check_no_body(call: Call, endpoint: Endpoint) -> None:

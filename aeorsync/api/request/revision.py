@@ -44,7 +44,7 @@ _SEAL = "aeorsync 2026 seal of a fork v1"
 async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     """Return the call with its tree set to the requested revision."""
     raw: bytes = call.request.scope["query_string"]
-    if endpoint.sees is Revisions.ANYTHING or not _WORDS.search(raw):
+    if endpoint.sees is Revisions.UNUSED or not _WORDS.search(raw):
         return call
     query = Query(raw)
     fork, snapshot, root = query.text("fork"), query.text("snapshot"), _root(query)

@@ -67,7 +67,7 @@ class Access(Enum):
 class Revisions(Enum):
     """Which revisions of the tree an endpoint serves; see `api.request.revision`."""
 
-    ANYTHING = "none: it reads no parameter that names a revision"
+    UNUSED = "none: it reads no parameter that names a revision"
     PRESENT = "only the present; a request for another revision is refused"
     FORKS = "the present and forks"
     ALL = "the present, forks and the past"
@@ -245,7 +245,7 @@ class Endpoint:
     # Response media types other than that of ``reply``. ``*/*`` stands for those of files.
     media: tuple[str, ...] = ()
     also: tuple[int, ...] = ()  # additional status codes on success
-    sees: Revisions = Revisions.ANYTHING  # which revisions of the tree it serves
+    sees: Revisions = Revisions.UNUSED  # which revisions of the tree it serves
     # Whether unknown query parameters are ignored. Monitoring tools add their own, and the
     # response is the same for every caller.
     is_watched: bool = False
@@ -266,7 +266,7 @@ class Endpoint:
                 self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
             )
             object.__setattr__(self, "tells", (*self.tells, HOLDERS))
-        elif ID not in self.parameters and self.sees is not Revisions.ANYTHING:
+        elif ID not in self.parameters and self.sees is not Revisions.UNUSED:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
             )
