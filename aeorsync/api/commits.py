@@ -101,7 +101,7 @@ routes = Routes()
     request=CommitRequest,
     errors=(ConflictError, PreconditionError, OverloadedError),
     parameters=(FRAMES, ID),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def commit(call: Call) -> Json[CommitReply]:
     """Commit multiple changes atomically."""

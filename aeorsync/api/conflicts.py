@@ -342,7 +342,7 @@ def _conflict_copies(copies: list[Copy]) -> list[BesideCopy]:
     request=PickRequest,
     errors=(ConflictError, PreconditionError),
     parameters=(ID, _IF_MATCH),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def pick_version(call: Call) -> Json[ResolvedReply]:
     """Resolve a conflict or undo a resolution. Without a body, the winner is kept."""
@@ -368,7 +368,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     request=ResolveRequest,
     errors=(ConflictError, PreconditionError),
     parameters=(ID, _IF_MATCH),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     """Resolve a conflict."""
@@ -382,7 +382,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     access=Access.USER,
     errors=(ConflictError, PreconditionError),
     parameters=(ID, _IF_MATCH),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def dismiss(call: Call) -> Json[DismissedReply]:
     """Resolve a conflict by keeping the winner."""
@@ -444,7 +444,7 @@ async def _commit_decision(
     "/sync/conflicts",
     access=Access.USER,
     request=SettleRequest,
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
     parameters=(ID,),
 )
 async def resolve_many(call: Call) -> Json[SettledReply]:

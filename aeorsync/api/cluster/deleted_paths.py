@@ -60,7 +60,7 @@ class _Deleted(NamedTuple):
 
 
 @routes.add(
-    "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, sees=Revisions.PRESENT
+    "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, sees=Revisions.CURRENT
 )
 async def deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""

@@ -79,7 +79,7 @@ class VersionStatus(Enum):
     AHEAD = "unseen, and made from all that is here"
 
 
-@routes.add("POST", "/sync/seen", access=Access.SYNC, request=SeenRequest, sees=Revisions.PRESENT)
+@routes.add("POST", "/sync/seen", access=Access.SYNC, request=SeenRequest, sees=Revisions.CURRENT)
 async def seen(call: Call) -> Json[SeenReply]:
     """Get the status of versions that a client holds."""
     permissions.require_login(call)
@@ -118,7 +118,7 @@ async def seen(call: Call) -> Json[SeenReply]:
     access=Access.USER,
     request=DeletionsRequest,
     parameters=(ID,),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def deletions(call: Call) -> Json[DeletionsReply]:
     """Get when versions were deleted, and optionally confirm the deletions."""

@@ -29,7 +29,7 @@ DAV_ROUTE_OPTIONS: Final[_Common] = {
     "access": Access.USER,
     "is_watched": True,
     "is_described": False,
-    "sees": Revisions.PRESENT,
+    "sees": Revisions.CURRENT,
 }
 """The route options shared by all WebDAV endpoints."""
 

@@ -85,7 +85,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     access=Access.USER,
     request=BatchRequest,
     parameters=(changes.CONFIRMED_FIELD, ID),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""

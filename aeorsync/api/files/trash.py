@@ -78,7 +78,7 @@ routes = Routes()
             "limit", {"type": "integer", "minimum": 0}, "Maximum number of entries to return."
         ),
     ),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
 )
 async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     """List the deleted entries at and below a path, newest first.
@@ -108,7 +108,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     access=Access.USER,
     request=RestoreRequest,
     errors=(ConflictError,),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
     parameters=(ID,),
 )
 async def restore(call: Call) -> Json[RestoredReply]:

@@ -64,7 +64,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
 def _check_revision_supported(served: Revisions, query: Query, root: str | None) -> None:
     """Reject a revision that the endpoint does not serve, rather than ignoring it."""
     is_fork, is_past = bool(query.text("fork")), bool(query.text("snapshot") or root)
-    if is_fork and served is Revisions.PRESENT:
+    if is_fork and served is Revisions.CURRENT:
         raise BadRequestError("this cannot be done in a fork; nothing was changed")
     if served is not Revisions.ALL and (
         is_past or (served is Revisions.FORKS and query.text("version"))

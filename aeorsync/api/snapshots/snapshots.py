@@ -261,7 +261,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     "/versions/restore",
     request=WhichRequest,
     errors=(ConflictError,),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
     parameters=(ID,),
 )
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
@@ -290,7 +290,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     access=Access.USER,
     request=SourceRequest,
     errors=(ConflictError, PreconditionError),
-    sees=Revisions.PRESENT,
+    sees=Revisions.CURRENT,
     parameters=(ID, _IF_MATCH),
 )
 async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply]:

@@ -68,7 +68,7 @@ class Revisions(Enum):
     """Which revisions of the tree an endpoint serves; see `api.request.revision`."""
 
     UNUSED = "none: it reads no parameter that names a revision"
-    PRESENT = "only the present; a request for another revision is refused"
+    CURRENT = "only the present; a request for another revision is refused"
     FORKS = "the present and forks"
     ALL = "the present, forks and the past"
 
