@@ -116,7 +116,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             share.reserve_for_json(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _identify_request(call, request, body)
-        await call.stop_if_repeated()
+        await call.stop_if_retry()
         denied = chunks.awaited
         if denied:
             denied = denied - await node.files.chunk_access.filter_committable(

@@ -267,7 +267,7 @@ async def store(
     whole = partial(
         with_discarded_versions, path=request.path, operation=operation, access=call.caller.access
     )
-    await call.stop_if_repeated()
+    await call.stop_if_retry()
     return await call.commit(
         lambda by: call.node.tree.commit(whole, by), lambda done: make_reply(*done)
     )

@@ -123,7 +123,7 @@ async def _store(call: Call, link_visit: Visit, body: UploadBody) -> Json[Handed
     )
     mtime = None if stated is None else parse_mtime(stated.decode("latin-1"))
     intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.author_mark)
-    await call.stop_if_repeated()
+    await call.stop_if_retry()
     # During the upload, the link may have expired or its folder may have moved.
     link_visit = await authenticate_visit(call)
     adding = _AddFile(link_visit, lambda: FileState(store(), kind, mtime=mtime))

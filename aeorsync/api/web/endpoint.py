@@ -126,7 +126,7 @@ class Call:
         if self.idempotency is not None:
             self.idempotency.add_to_digest(data)
 
-    async def stop_if_repeated(self) -> None:
+    async def stop_if_retry(self) -> None:
         """Stop if the request is a retry. Call this after reading the body, as `bytes` does."""
         if self.idempotency is not None:
             await self.idempotency.stop_if_repeated()
@@ -167,7 +167,7 @@ class Call:
         except ClientDisconnect as error:
             raise BadRequestError("the body was cut off") from error
         self.add_to_digest(data)
-        await self.stop_if_repeated()
+        await self.stop_if_retry()
         return bytes(data)
 
     async def commit(
