@@ -63,7 +63,7 @@ class IdempotentRequest:
         self._id = ""
         self._key = ResponseKey(b"", b"")
         self._digest = b""
-        self._is_kept = False
+        self._is_stored = False
         self._is_repeat = REPEAT_HEADER.lower().encode() in fields
         self._hasher = blake3(scope["method"].encode())
         header_value = fields.get(ID_HEADER.lower().encode())
@@ -141,7 +141,7 @@ class IdempotentRequest:
 
         def record(done: T) -> bytes:
             sealed = self._record(reply(done))
-            self._is_kept = True
+            self._is_stored = True
             return sealed
 
         return StoredResponse(self._key.name, record, self._holds)
@@ -151,7 +151,7 @@ class IdempotentRequest:
 
         If storing fails, the client still receives the response, because the operation is done.
         """
-        if self._digest and not self._is_kept:
+        if self._digest and not self._is_stored:
             record = await bridge.run(self._record, response)
             to_store = StoredResponse(self._key.name, lambda _: record, self._holds)
             storing = self._node.repository.commit(lambda _: None, Intent(answer=to_store))
