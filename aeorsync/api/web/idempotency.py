@@ -64,7 +64,7 @@ class IdempotentRequest:
         self._key = ResponseKey(b"", b"")
         self._digest = b""
         self._is_stored = False
-        self._is_repeat = REPEAT_HEADER.lower().encode() in fields
+        self._is_retry = REPEAT_HEADER.lower().encode() in fields
         self._hasher = blake3(scope["method"].encode())
         header_value = fields.get(ID_HEADER.lower().encode())
         if header_value is not None:
@@ -104,7 +104,7 @@ class IdempotentRequest:
         await self._node.pending_requests.enter(self._key.name)
         self._digest = digest
         first, address = await bridge.run(find_stored_response, self._node, self._key), None
-        if first is None and self._is_repeat:
+        if first is None and self._is_retry:
             first, address = await query_peers_for_response(
                 self._node.member.dial_active_peers(), self._owner, self._id
             )
@@ -122,7 +122,7 @@ class IdempotentRequest:
         if not self._id:
             return False
         return (
-            self._is_repeat
+            self._is_retry
             or await bridge.run(find_stored_response, self._node, self._key) is not None
         )
 
