@@ -250,7 +250,7 @@ async def _read_framed_commit(call: Call, share: Share, chunks: CommitChunks) ->
 def _identify_request(call: Call, request: CommitRequest, body: bytes) -> None:
     """Use ``op`` as the idempotency key if there is none, and add the body to the digest."""
     if call.idempotency is not None:
-        call.idempotency.name(request.op)
+        call.idempotency.set_key(request.op)
         call.idempotency.add_to_digest(body)
 
 

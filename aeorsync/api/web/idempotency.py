@@ -68,7 +68,7 @@ class IdempotentRequest:
         self._hasher = blake3(scope["method"].encode())
         header_value = fields.get(ID_HEADER.lower().encode())
         if header_value is not None:
-            self.name(_read_id(header_value))
+            self.set_key(_read_id(header_value))
             digested = {"Content-Type", *header_names} - _WAIT_HEADERS
             names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
@@ -79,7 +79,7 @@ class IdempotentRequest:
             ]
             self.add_to_digest(repr((scope["raw_path"], parts, headers)).encode())
 
-    def name(self, text: str) -> None:
+    def set_key(self, text: str) -> None:
         """Set an idempotency key that was not sent in the header. Empty means no key."""
         if text and not self._id:
             self._id, self._key = text, ResponseKey.of(self._owner, text)
