@@ -129,7 +129,7 @@ class Call:
     async def stop_if_retry(self) -> None:
         """Stop if the request is a retry. Call this after reading the body, as `bytes` does."""
         if self.idempotency is not None:
-            await self.idempotency.stop_if_repeated()
+            await self.idempotency.stop_if_retry()
 
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
         """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""

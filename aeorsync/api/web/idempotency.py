@@ -89,7 +89,7 @@ class IdempotentRequest:
         if self._id and not self._digest:
             self._hasher.update(data)
 
-    async def stop_if_repeated(self) -> None:
+    async def stop_if_retry(self) -> None:
         """Wait for any running request with the same key, and stop if this one is a retry.
 
         Call this once the whole request has arrived.
