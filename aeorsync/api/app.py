@@ -245,7 +245,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
     refusal = await call.node.member.write_refusal()
     header_names = (one.name for one in endpoint.parameters if one.location == "header")
     idempotency = IdempotentRequest(call.node, call.caller.owner, scope, header_names)
-    if refusal is not None and endpoint.takes_bytes and not await idempotency.may_be_done():
+    if refusal is not None and endpoint.takes_bytes and not await idempotency.may_have_run():
         raise ReadOnlyError(refusal)  # reject before the file is uploaded
     async with consistency.write_consistency(call, endpoint, idempotency) as confirmation:
         intent = Intent(

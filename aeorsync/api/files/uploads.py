@@ -294,7 +294,7 @@ async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, si
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
     except AeorError:
         # If the request is a retry, the obstacle may be the file that it already stored.
-        if call.idempotency is None or not await call.idempotency.may_be_done():
+        if call.idempotency is None or not await call.idempotency.may_have_run():
             raise
 
 

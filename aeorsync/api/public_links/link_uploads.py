@@ -100,7 +100,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
     check_body(headers)
     await bridge.run(_refuse_early, link_visit)
     before = await bridge.run(call.node.accounts.public_links.use, link_visit.key.key_id)
-    if call.idempotency is not None and await call.idempotency.may_be_done():
+    if call.idempotency is not None and await call.idempotency.may_have_run():
         before = LinkUse()  # the recorded use already includes this file
     unfinished = call.node.limits.link_usage.unfinished_uploads
     meter = UploadMeter(unfinished, link_visit.key.key_id, link_visit.link.space, call.node.wall)

@@ -80,7 +80,7 @@ async def write_consistency(
             path = call.path
     is_about_files = endpoint.sees is not Revisions.UNUSED
     writer = await guarantees.begin(
-        level, path, idempotency.may_be_done, is_about_files=is_about_files
+        level, path, idempotency.may_have_run, is_about_files=is_about_files
     )
     if writer is None:
         yield Confirmation(call)

@@ -117,7 +117,7 @@ class IdempotentRequest:
             )
         raise AlreadyExecutedError(response_of(first), address)
 
-    async def may_be_done(self) -> bool:
+    async def may_have_run(self) -> bool:
         """Return whether the request may already have been executed."""
         if not self._id:
             return False
