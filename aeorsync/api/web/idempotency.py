@@ -144,7 +144,7 @@ class IdempotentRequest:
             self._is_stored = True
             return sealed
 
-        return StoredResponse(self._key.name, record, self._holds)
+        return StoredResponse(self._key.name, record, self._is_record_valid)
 
     async def store_response(self, response: Response) -> None:
         """Store the response after the operation, unless the commit already stored it.
@@ -153,7 +153,7 @@ class IdempotentRequest:
         """
         if self._digest and not self._is_stored:
             record = await bridge.run(self._record, response)
-            to_store = StoredResponse(self._key.name, lambda _: record, self._holds)
+            to_store = StoredResponse(self._key.name, lambda _: record, self._is_record_valid)
             storing = self._node.repository.commit(lambda _: None, Intent(answer=to_store))
             with suppress(AeorError):
                 await bridge.await_result(storing)
@@ -164,7 +164,7 @@ class IdempotentRequest:
             return None
         return ResponseKey.of(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
 
-    def _holds(self, record: bytes) -> bool:
+    def _is_record_valid(self, record: bytes) -> bool:
         return self._key.open(record, self._node.wall.now_ms()) is not None
 
     def _record(self, response: Response) -> bytes:
