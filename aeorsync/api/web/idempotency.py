@@ -140,7 +140,7 @@ class IdempotentRequest:
             return None
 
         def record(done: T) -> bytes:
-            sealed = self._record(reply(done))
+            sealed = self._encrypt_response(reply(done))
             self._is_stored = True
             return sealed
 
@@ -152,7 +152,7 @@ class IdempotentRequest:
         If storing fails, the client still receives the response, because the operation is done.
         """
         if self._digest and not self._is_stored:
-            record = await bridge.run(self._record, response)
+            record = await bridge.run(self._encrypt_response, response)
             to_store = StoredResponse(self._key.name, lambda _: record, self._is_record_valid)
             storing = self._node.repository.commit(lambda _: None, Intent(answer=to_store))
             with suppress(AeorError):
@@ -167,7 +167,7 @@ class IdempotentRequest:
     def _is_record_valid(self, record: bytes) -> bool:
         return self._key.open(record, self._node.wall.now_ms()) is not None
 
-    def _record(self, response: Response) -> bytes:
+    def _encrypt_response(self, response: Response) -> bytes:
         fields = {
             name.decode("latin-1"): value.decode("latin-1")
             for name, value in response.raw_headers
