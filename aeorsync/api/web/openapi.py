@@ -74,11 +74,11 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
     """Return the endpoint that serves the OpenAPI document of a table and of itself."""
 
     @cache
-    def built() -> bytes:
+    def encoded_document() -> bytes:
         return msgspec.json.encode(document((*table, row)))
 
     async def show(_call: Call) -> Response:
-        return Response(built(), media_type=_JSON)
+        return Response(encoded_document(), media_type=_JSON)
 
     row = Endpoint(
         "GET",
