@@ -235,8 +235,8 @@ async def _stream(
                 return
             for event in events:
                 yield event
-            if wakeup.pulse is not None:
-                yield wakeup.pulse
+            if wakeup.keepalive is not None:
+                yield wakeup.keepalive
             if wakeup.beat is not None:
                 yield reader.beat(wakeup.beat)
                 for event in await reader.figures():

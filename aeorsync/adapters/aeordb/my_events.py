@@ -42,7 +42,7 @@ async def _stream(call: Call) -> AsyncGenerator[bytes, None]:
         watch = StreamWatcher(call, listener)
         yield _PING
         while (turn := await watch.next_wakeup()) is not None:
-            if turn.pulse is not None:
-                yield turn.pulse
+            if turn.keepalive is not None:
+                yield turn.keepalive
             if turn.beat is not None:
                 yield _PING

@@ -87,7 +87,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 via = senders(wakeup.batch, asker)
                 is_new = not positions.pulls_directly_from(asker, via)
                 relayed.update(via)
-            if not is_new and relayed and (wakeup.pulse or wakeup.beat):
+            if not is_new and relayed and (wakeup.keepalive or wakeup.beat):
                 is_new, via = True, tuple(sorted(relayed))
             if is_new:
                 head, graves = node.repository.head, ""
@@ -96,8 +96,8 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 moved = RootMoved(head.root.hex(), head.seq, writers.is_awaited, via, graves)
                 yield format_event("root", _encode(moved), str(head.seq))
                 relayed.clear()
-            elif wakeup.pulse is not None:
-                yield wakeup.pulse
+            elif wakeup.keepalive is not None:
+                yield wakeup.keepalive
             if wakeup.beat is not None:
                 yield format_event(
                     "heartbeat", _encode(wakeup.beat), str(node.repository.head.seq)

@@ -113,8 +113,8 @@ async def _stream(
                 return
             for event in events:
                 yield event
-            if turn.pulse is not None:
-                yield turn.pulse
+            if turn.keepalive is not None:
+                yield turn.keepalive
             if turn.beat is not None:
                 yield format_position(client.mark)
 

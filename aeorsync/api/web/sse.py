@@ -75,7 +75,7 @@ class StreamWakeup:
 
     batch: Batch[Committed]  # commits from the bus; empty if only a timer fired
     beat: Heartbeat | None
-    pulse: bytes | None
+    keepalive: bytes | None
 
 
 def reserve_stream(call: Call) -> None:
