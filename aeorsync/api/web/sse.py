@@ -100,7 +100,7 @@ class StreamWatcher:
         self, call: Call, listener: Listener[Committed], *, follows_rules: bool = False
     ) -> None:
         self.access = call.caller.access  # what the caller may do, as of the last check
-        self._follows = follows_rules
+        self._follows_rules = follows_rules
         self._call = call
         self._listener = listener
         self._clock = asyncio.get_running_loop().time
@@ -153,7 +153,7 @@ class StreamWatcher:
             self.access = (await self._call.request.scope["recheck"]()).access
         except AeorError:
             return False
-        return self._follows or self.access.digest == previous.digest
+        return self._follows_rules or self.access.digest == previous.digest
 
     def _beat(self, late_s: float) -> Heartbeat:
         node = self._call.node
