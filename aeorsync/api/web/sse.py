@@ -107,7 +107,7 @@ class StreamWatcher:
         self._slots = _PEER_SLOTS if call.caller.is_peer else _SLOTS
         now = self._clock()
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
-        self._next_beat = self._slot(now + BEAT_S)
+        self._next_heartbeat = self._slot(now + BEAT_S)
         self._pulse_s = keepalive_interval(call)
         self._next_pulse = self._slot(now + self._pulse_s) if self._pulse_s else inf
 
@@ -120,7 +120,7 @@ class StreamWatcher:
 
         If ``waits`` is false, return immediately, because the caller already has data to send.
         """
-        until = min(self._next_check, self._next_beat, self._next_pulse) if waits else 0.0
+        until = min(self._next_check, self._next_heartbeat, self._next_pulse) if waits else 0.0
         self._call.node.bus.wake_at(until, self._listener)
         try:
             batch = await anext(self._listener)
@@ -133,8 +133,8 @@ class StreamWatcher:
             if not await self._is_still_authorized():
                 return None
         heartbeat = keepalive = None
-        if now >= self._next_beat:
-            heartbeat, self._next_beat = self._beat(now - self._next_beat), self._slot(now + BEAT_S)
+        if now >= self._next_heartbeat:
+            heartbeat, self._next_heartbeat = self._beat(now - self._next_heartbeat), self._slot(now + BEAT_S)
         if now >= self._next_pulse:
             keepalive, self._next_pulse = EMPTY, self._slot(now + self._pulse_s)
         return StreamWakeup(batch, heartbeat, keepalive)
