@@ -108,8 +108,8 @@ class StreamWatcher:
         now = self._clock()
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
         self._next_heartbeat = self._slot(now + BEAT_S)
-        self._pulse_s = keepalive_interval(call)
-        self._next_pulse = self._slot(now + self._pulse_s) if self._pulse_s else inf
+        self._keepalive_s = keepalive_interval(call)
+        self._next_pulse = self._slot(now + self._keepalive_s) if self._keepalive_s else inf
 
     def _slot(self, when: float) -> float:
         """Round a deadline to the nearest timer slot, in event loop time."""
@@ -136,7 +136,7 @@ class StreamWatcher:
         if now >= self._next_heartbeat:
             heartbeat, self._next_heartbeat = self._beat(now - self._next_heartbeat), self._slot(now + BEAT_S)
         if now >= self._next_pulse:
-            keepalive, self._next_pulse = EMPTY, self._slot(now + self._pulse_s)
+            keepalive, self._next_pulse = EMPTY, self._slot(now + self._keepalive_s)
         return StreamWakeup(batch, heartbeat, keepalive)
 
     async def may_send(self) -> bool:
