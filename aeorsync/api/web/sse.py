@@ -109,7 +109,7 @@ class StreamWatcher:
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
         self._next_heartbeat = self._slot(now + BEAT_S)
         self._keepalive_s = keepalive_interval(call)
-        self._next_pulse = self._slot(now + self._keepalive_s) if self._keepalive_s else inf
+        self._next_keepalive = self._slot(now + self._keepalive_s) if self._keepalive_s else inf
 
     def _slot(self, when: float) -> float:
         """Round a deadline to the nearest timer slot, in event loop time."""
@@ -120,7 +120,7 @@ class StreamWatcher:
 
         If ``waits`` is false, return immediately, because the caller already has data to send.
         """
-        until = min(self._next_check, self._next_heartbeat, self._next_pulse) if waits else 0.0
+        until = min(self._next_check, self._next_heartbeat, self._next_keepalive) if waits else 0.0
         self._call.node.bus.wake_at(until, self._listener)
         try:
             batch = await anext(self._listener)
@@ -135,8 +135,8 @@ class StreamWatcher:
         heartbeat = keepalive = None
         if now >= self._next_heartbeat:
             heartbeat, self._next_heartbeat = self._beat(now - self._next_heartbeat), self._slot(now + BEAT_S)
-        if now >= self._next_pulse:
-            keepalive, self._next_pulse = EMPTY, self._slot(now + self._keepalive_s)
+        if now >= self._next_keepalive:
+            keepalive, self._next_keepalive = EMPTY, self._slot(now + self._keepalive_s)
         return StreamWakeup(batch, heartbeat, keepalive)
 
     async def may_send(self) -> bool:
