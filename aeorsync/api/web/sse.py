@@ -107,11 +107,11 @@ class StreamWatcher:
         self._slots = _PEER_SLOTS if call.caller.is_peer else _SLOTS
         now = self._clock()
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
-        self._next_heartbeat = self._slot(now + BEAT_S)
+        self._next_heartbeat = self._round_to_slot(now + BEAT_S)
         self._keepalive_s = keepalive_interval(call)
-        self._next_keepalive = self._slot(now + self._keepalive_s) if self._keepalive_s else inf
+        self._next_keepalive = self._round_to_slot(now + self._keepalive_s) if self._keepalive_s else inf
 
-    def _slot(self, when: float) -> float:
+    def _round_to_slot(self, when: float) -> float:
         """Round a deadline to the nearest timer slot, in event loop time."""
         return round(when * self._slots) / self._slots
 
@@ -129,14 +129,14 @@ class StreamWatcher:
         # Schedule checks by the clock, so that a steady flow of commits cannot delay them.
         now = self._clock()
         if now >= self._next_check or _may_affect_permissions(batch):
-            self._next_check = self._slot(now + CHECK_S)
+            self._next_check = self._round_to_slot(now + CHECK_S)
             if not await self._is_still_authorized():
                 return None
         heartbeat = keepalive = None
         if now >= self._next_heartbeat:
-            heartbeat, self._next_heartbeat = self._beat(now - self._next_heartbeat), self._slot(now + BEAT_S)
+            heartbeat, self._next_heartbeat = self._beat(now - self._next_heartbeat), self._round_to_slot(now + BEAT_S)
         if now >= self._next_keepalive:
-            keepalive, self._next_keepalive = EMPTY, self._slot(now + self._keepalive_s)
+            keepalive, self._next_keepalive = EMPTY, self._round_to_slot(now + self._keepalive_s)
         return StreamWakeup(batch, heartbeat, keepalive)
 
     async def may_send(self) -> bool:
