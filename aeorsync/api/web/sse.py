@@ -134,7 +134,7 @@ class StreamWatcher:
                 return None
         heartbeat = keepalive = None
         if now >= self._next_heartbeat:
-            heartbeat, self._next_heartbeat = self._beat(now - self._next_heartbeat), self._round_to_slot(now + BEAT_S)
+            heartbeat, self._next_heartbeat = self._make_heartbeat(now - self._next_heartbeat), self._round_to_slot(now + BEAT_S)
         if now >= self._next_keepalive:
             keepalive, self._next_keepalive = EMPTY, self._round_to_slot(now + self._keepalive_s)
         return StreamWakeup(batch, heartbeat, keepalive)
@@ -155,7 +155,7 @@ class StreamWatcher:
             return False
         return self._follows_rules or self.access.digest == previous.digest
 
-    def _beat(self, late_s: float) -> Heartbeat:
+    def _make_heartbeat(self, late_s: float) -> Heartbeat:
         node = self._call.node
         now_ms = node.wall.now_ms()
         return Heartbeat(ClockTold(now_ms - int(late_s * 1000), now_ms, node.member.node_id))
