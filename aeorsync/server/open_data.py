@@ -153,7 +153,7 @@ async def _open_folder(
                     folder.path.rmdir()
             raise
     else:
-        gate.report("opening", "The data folder is being opened.", 0.1)
+        gate.report_progress("opening", "The data folder is being opened.", 0.1)
         # The new id is used only if the first start was interrupted before it stored one.
         repository = await bridge.run(
             open_repository, folder, new_node_id(), settings.keep_versions
@@ -234,7 +234,7 @@ async def request_admission(
     """Request admission from the configured node. Return None if no join is configured."""
     if settings.join is None or settings.join_token is None:
         return None
-    gate.report("joining", f"Asking {settings.join} for admission.", 0.1)
+    gate.report_progress("joining", f"Asking {settings.join} for admission.", 0.1)
     joining = JoiningNode(node_id, own_url(settings, port), name=settings.name or None)
     result = await join(settings.join, settings.join_token, joining, dial)
     return GrantedJoin(

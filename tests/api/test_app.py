@@ -168,7 +168,7 @@ def test_json_body_may_have_a_byte_order_mark_but_not_be_latin_1() -> None:
 async def test_only_the_health_endpoint_responds_during_startup() -> None:
     gate = StartupGate(FakeClock())
     client = client_of(App(gate, ENDPOINTS))
-    gate.report("joining", "Asking for admission.", 0.25)
+    gate.report_progress("joining", "Asking for admission.", 0.25)
     reply = await client.get("/system/health")
     body = reply.json()
     assert (reply.status_code, body["status"], body["version"]) == (200, "starting", __version__)

@@ -35,7 +35,7 @@ class StartupGate:
         self._wall = wall
         self._started_ms = wall.now_ms()
         self._began = wall.monotonic()
-        self.report("opening", "The node is starting.", 0.0)
+        self.report_progress("opening", "The node is starting.", 0.0)
         self._node: Node | None = None
         self._is_decided = asyncio.Event()
 
@@ -49,7 +49,7 @@ class StartupGate:
         """A message that explains why the node is not ready, or None once it is ready."""
         return self._message if self._node is None else None
 
-    def report(self, phase: str, message: str, progress: float) -> None:
+    def report_progress(self, phase: str, message: str, progress: float) -> None:
         """Set the reported phase name, human-readable message and progress (0 to 1)."""
         self._phase, self._message, self._progress = phase, message, progress
         self._updated_ms = self._wall.now_ms()
@@ -63,7 +63,7 @@ class StartupGate:
         """Stop passing requests to the node. Requests in progress continue."""
         self._node = None
         self._is_decided.set()
-        self.report("stopping", "The node is shutting down.", 0.0)
+        self.report_progress("stopping", "The node is shutting down.", 0.0)
 
     def respond(self, endpoint: Endpoint | None) -> Response:
         """Respond while the node is not ready. ``endpoint`` is None for an unknown path."""

@@ -72,7 +72,7 @@ def test_unknown_page_is_not_found_and_pages_are_read_only(
 
 async def test_startup_page_shows_progress_and_refreshes_itself() -> None:
     gate = StartupGate(FakeClock())
-    gate.report("joining", "Asking <http://b> for admission.", 0.1)
+    gate.report_progress("joining", "Asking <http://b> for admission.", 0.1)
     client = client_of(App(gate, ENDPOINTS, pages=PAGES))
     reply = await client.get("/console/")
     assert (reply.status_code, reply.headers["refresh"]) == (503, "2")
