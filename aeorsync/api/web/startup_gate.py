@@ -37,7 +37,7 @@ class StartupGate:
         self._began = wall.monotonic()
         self.report_progress("opening", "The node is starting.", 0.0)
         self._node: Node | None = None
-        self._is_decided = asyncio.Event()
+        self._startup_ended = asyncio.Event()
 
     @property
     def node(self) -> Node | None:
@@ -57,12 +57,12 @@ class StartupGate:
     def open(self, node: Node) -> None:
         """Start passing requests to the node."""
         self._node = node
-        self._is_decided.set()
+        self._startup_ended.set()
 
     def close(self) -> None:
         """Stop passing requests to the node. Requests in progress continue."""
         self._node = None
-        self._is_decided.set()
+        self._startup_ended.set()
         self.report_progress("stopping", "The node is shutting down.", 0.0)
 
     def respond(self, endpoint: Endpoint | None) -> Response:
@@ -91,7 +91,7 @@ class StartupGate:
             yield EMPTY
             with suppress(TimeoutError):
                 async with asyncio.timeout(PULSE_S):
-                    await self._is_decided.wait()
+                    await self._startup_ended.wait()
                     return
 
 
