@@ -69,7 +69,7 @@ _ROOT = Caller(ROOT)
 class _CachedKey:
     """The result of looking up one API key."""
 
-    age: int  # the `Authenticator`'s count of system namespace changes at the lookup
+    generation: int  # the `Authenticator`'s count of system namespace changes at the lookup
     record: KeyRecord | None  # the record of the key; None if there is none
     access: rules.Access | None  # what the key allows; None if its rules cannot be read
     family: UUID | None = None  # see `Caller`
@@ -222,7 +222,7 @@ class Authenticator:
     ) -> tuple[KeyRecord, Caller]:
         """Return the record of a currently valid key, and the corresponding caller."""
         known = self._cache.keys.get(name)
-        if known is None or known.age != self._age:
+        if known is None or known.generation != self._age:
             known = await bridge.run(self._look_up, self._age, find)
             _add_to_cache(self._cache.keys, name, known)
         record = known.record
