@@ -72,7 +72,7 @@ class _CachedKey:
     generation: int  # the `Authenticator`'s count of system namespace changes at the lookup
     record: KeyRecord | None  # the record of the key; None if there is none
     access: rules.Access | None  # what the key allows; None if its rules cannot be read
-    family: UUID | None = None  # see `Caller`
+    ancestor_key_id: UUID | None = None  # see `Caller`
 
 
 @dataclass(slots=True)
@@ -232,7 +232,7 @@ class Authenticator:
             # Without its rules, the key would allow everything.
             raise DeniedError("This node cannot apply the rules of this API key")
         return record, Caller(
-            record.user_id, key_id=record.key_id, access=known.access, ancestor_key_id=known.family
+            record.user_id, key_id=record.key_id, access=known.access, ancestor_key_id=known.ancestor_key_id
         )
 
     async def _is_logged_out(self, key_id: UUID, session: str | None) -> bool:
