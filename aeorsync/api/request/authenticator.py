@@ -96,7 +96,7 @@ class Authenticator:
         self.node = node
         self._has_console = has_console
         self._cache = _AuthCache()
-        self._age = 0
+        self._generation = 0
         node.repository.follow(self._invalidate_cache, SYSTEM)
         node.repository.follow_private_folders(
             self._invalidate_cache
@@ -177,8 +177,8 @@ class Authenticator:
         token = RefreshToken.parse(text)
         chains, now = self.node.accounts.chains, self.node.wall.now_ms()
         generation, session = self._cache.cookies.get(text, (-1, None))
-        if generation != self._age:
-            generation = self._age
+        if generation != self._generation:
+            generation = self._generation
             session = await bridge.run(chains.get, token)
             _add_to_cache(self._cache.cookies, text, (generation, session))
         if (
@@ -222,8 +222,8 @@ class Authenticator:
     ) -> tuple[KeyRecord, Caller]:
         """Return the record of a currently valid key, and the corresponding caller."""
         known = self._cache.keys.get(name)
-        if known is None or known.generation != self._age:
-            known = await bridge.run(self._look_up, self._age, find)
+        if known is None or known.generation != self._generation:
+            known = await bridge.run(self._look_up, self._generation, find)
             _add_to_cache(self._cache.keys, name, known)
         record = known.record
         if record is None or not record.usable(self.node.wall.now_ms()):
@@ -240,8 +240,8 @@ class Authenticator:
         if session is None:
             return False
         generation, is_revoked = self._cache.login_sessions.get(session, (-1, False))
-        if generation != self._age:
-            generation = self._age
+        if generation != self._generation:
+            generation = self._generation
             is_revoked = await bridge.run(self.node.accounts.chains.is_revoked, key_id, session)
             _add_to_cache(self._cache.login_sessions, session, (generation, is_revoked))
         return is_revoked
@@ -268,7 +268,7 @@ class Authenticator:
         return claims
 
     def _invalidate_cache(self, _: list[Change]) -> None:
-        self._age += 1
+        self._generation += 1
 
 
 def query_token(query: bytes) -> str | None:
