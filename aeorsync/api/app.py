@@ -209,7 +209,7 @@ class App:
             authenticator = self._authenticator = Authenticator(
                 node, has_console=self._pages is not None and self._pages.has_console
             )
-        check = partial(authenticator.caller, scope, match.endpoint.access)
+        check = partial(authenticator.authorize, scope, match.endpoint.access)
         caller = await check()
         # Event streams last for hours, so they repeat the check periodically.
         scope["recheck"] = check

@@ -102,7 +102,7 @@ class Authenticator:
             self._invalidate_cache
         )  # rules also grant their stores
 
-    async def caller(self, scope: Scope, access: Access) -> Caller:
+    async def authorize(self, scope: Scope, access: Access) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.
 
         Raises:
