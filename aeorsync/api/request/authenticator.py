@@ -154,18 +154,18 @@ class Authenticator:
         if self.node.is_open:
             return _ROOT
         try:
-            return await self._signed_in(scope)
+            return await self._authenticate_cookie(scope)
         except UnauthorizedError:
             return ANONYMOUS
 
     async def _authenticate_console(self, scope: Scope, access: Access) -> Caller:
         if access is Access.SYNC or scope["raw_path"] == _JOIN:
             raise _no_bearer()
-        caller = await self._signed_in(scope)
+        caller = await self._authenticate_cookie(scope)
         credentials.require_own_page(scope)
         return caller
 
-    async def _signed_in(self, scope: Scope) -> Caller:
+    async def _authenticate_cookie(self, scope: Scope) -> Caller:
         """Authenticate a browser by the login session token in its cookie.
 
         Raises:
