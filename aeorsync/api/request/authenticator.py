@@ -144,7 +144,7 @@ class Authenticator:
         elif text.startswith(api_keys.PREFIX):
             caller = await self._key_holder(scope, text)
         else:
-            caller = await self._token_holder(text, is_sync=is_sync)
+            caller = await self._authenticate_token(text, is_sync=is_sync)
         if access is Access.ROOT and not caller.is_root:
             raise DeniedError("Root access required")
         return caller
@@ -193,7 +193,7 @@ class Authenticator:
             chains.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
 
-    async def _token_holder(self, token: str, *, is_sync: bool) -> Caller:
+    async def _authenticate_token(self, token: str, *, is_sync: bool) -> Caller:
         claims = self._claims(token)
         if claims.scope == SYNC and not is_sync:
             raise DeniedError("Token scope 'sync' cannot access this endpoint")
