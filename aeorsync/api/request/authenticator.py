@@ -142,7 +142,7 @@ class Authenticator:
         if text is None:
             caller = await self._authenticate_console(scope, access)
         elif text.startswith(api_keys.PREFIX):
-            caller = await self._key_holder(scope, text)
+            caller = await self._authenticate_api_key(scope, text)
         else:
             caller = await self._authenticate_token(text, is_sync=is_sync)
         if access is Access.ROOT and not caller.is_root:
@@ -207,7 +207,7 @@ class Authenticator:
         is_peer = claims.is_peer and caller.access.is_everything
         return replace(caller, is_peer=True) if is_peer else caller
 
-    async def _key_holder(self, scope: Scope, text: str) -> Caller:
+    async def _authenticate_api_key(self, scope: Scope, text: str) -> Caller:
         """Authenticate an API key. An invalid key counts as a failed login."""
         name = api_keys.digest(text)
         try:
