@@ -188,7 +188,7 @@ class Authenticator:
         ):
             raise UnauthorizedError("You are not signed in any more")
         key_id = session.key_id
-        record, caller = await self._valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
+        record, caller = await self._require_valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
         if is_due(session, now):
             chains.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
@@ -201,7 +201,7 @@ class Authenticator:
             access = EVERYTHING if claims.is_root else NOTHING
             return Caller(claims.subject, claims.is_peer, access=access)
         key_id = claims.key_id
-        record, caller = await self._valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
+        record, caller = await self._require_valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
         if record.user_id != claims.subject or await self._is_logged_out(key_id, claims.chain):
             raise UnauthorizedError("Invalid or expired token")
         is_peer = claims.is_peer and caller.access.is_everything
@@ -211,13 +211,13 @@ class Authenticator:
         """Authenticate an API key. An invalid key counts as a failed login."""
         name = api_keys.digest(text)
         try:
-            _, caller = await self._valid_key(name, lambda: self.node.accounts.find(text))
+            _, caller = await self._require_valid_key(name, lambda: self.node.accounts.find(text))
         except UnauthorizedError:
             self.node.count_failed_login(scope)
             raise
         return replace(caller, secret=api_keys.secret_of(text))
 
-    async def _valid_key(
+    async def _require_valid_key(
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None]
     ) -> tuple[KeyRecord, Caller]:
         """Return the record of a currently valid key, and the corresponding caller."""
