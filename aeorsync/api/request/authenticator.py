@@ -223,7 +223,7 @@ class Authenticator:
         """Return the record of a currently valid key, and the corresponding caller."""
         known = self._cache.keys.get(name)
         if known is None or known.generation != self._generation:
-            known = await bridge.run(self._look_up, self._generation, find)
+            known = await bridge.run(self._look_up_key, self._generation, find)
             _add_to_cache(self._cache.keys, name, known)
         record = known.record
         if record is None or not record.usable(self.node.wall.now_ms()):
@@ -246,7 +246,7 @@ class Authenticator:
             _add_to_cache(self._cache.login_sessions, session, (generation, is_revoked))
         return is_revoked
 
-    def _look_up(self, generation: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
+    def _look_up_key(self, generation: int, find: Callable[[], KeyRecord | None]) -> _CachedKey:
         record = find()
         try:
             access = None if record is None else self.node.accounts.access(record)
