@@ -194,7 +194,7 @@ class Authenticator:
         return replace(caller, session=token)
 
     async def _authenticate_token(self, token: str, *, is_sync: bool) -> Caller:
-        claims = self._claims(token)
+        claims = self._verify_token(token)
         if claims.scope == SYNC and not is_sync:
             raise DeniedError("Token scope 'sync' cannot access this endpoint")
         if claims.key_id is None:
@@ -256,7 +256,7 @@ class Authenticator:
             return _CachedKey(generation, None, None)  # a key whose user was deleted counts as revoked
         return _CachedKey(generation, record, access, self.node.accounts.find_ancestor_key_id(record))
 
-    def _claims(self, token: str) -> Claims:
+    def _verify_token(self, token: str) -> Claims:
         now = self.node.wall.now_ms() // 1000
         claims = self._cache.claims.get(token)
         if claims is None or claims.expires + tokens.LEEWAY <= now:
