@@ -262,7 +262,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
         except (
             AlreadyExecutedError
         ) as before:  # raised by the handler, once it has the whole request
-            response = await confirmation.repeated(before)
+            response = await confirmation.replay_response(before)
         finally:
             idempotency.leave()
         return await confirmation.confirmed(response)

@@ -35,7 +35,7 @@ class Confirmation:
         self.writer = writer  # tracks the request's commits; None if no wait is needed
         self._timeout_s = timeout_s
 
-    async def repeated(self, before: AlreadyExecutedError) -> Response:
+    async def replay_response(self, before: AlreadyExecutedError) -> Response:
         """Return the original response to a write that has already been executed.
 
         If another node executed the write, this node first pulls the change from it.
