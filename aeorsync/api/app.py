@@ -265,7 +265,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             response = await confirmation.replay_response(before)
         finally:
             idempotency.leave()
-        return await confirmation.confirmed(response)
+        return await confirmation.wait_for_acks(response)
 
 
 async def _handle(call: Call, endpoint: Endpoint) -> Response:

@@ -47,7 +47,7 @@ class Confirmation:
             self.writer.note(self._call.node.repository.head.seq)
         return before.response
 
-    async def confirmed(self, response: Response) -> Response:
+    async def wait_for_acks(self, response: Response) -> Response:
         """Return the response once enough nodes have stored the change.
 
         Raises:
