@@ -186,7 +186,7 @@ def tag(version: Version) -> str:
 
 def validators(version: Version) -> Validators:
     """Return the ETag and date with which a client validates its copy of a file."""
-    return Validators(tag(version), modified_s(version), may_go_back=True)
+    return Validators(tag(version), modified_s(version), is_date_user_supplied=True)
 
 
 def at(view: View, path: TreePath, access: Access) -> Resource | None:

@@ -162,13 +162,13 @@ class Validators:
     changed: int | None  # see `core.versions.Entry.changed`; None if it has no date
     # Whether ``changed`` is a user-supplied date. An older file may then replace a newer one, so
     # only an equal date means that nothing has changed.
-    may_go_back: bool = False
+    is_date_user_supplied: bool = False
 
     def fields(self, now_ms: int) -> list[tuple[bytes, bytes]]:
         """Return the ``ETag`` and ``Last-Modified`` response headers."""
         fields = [(b"etag", self.tag.encode())]
         if self.changed is not None:
-            is_later = self.changed > now_ms // 1000 and not self.may_go_back
+            is_later = self.changed > now_ms // 1000 and not self.is_date_user_supplied
             date = print_date(now_ms // 1000 if is_later else self.changed)
             fields.append((b"last-modified", date.encode()))
         return fields
@@ -216,4 +216,4 @@ class Validators:
         since = parse_date(headers.get(by_date, b"").decode("latin-1"))
         if since is None or self.changed is None:
             return None
-        return self.changed == since if self.may_go_back else self.changed <= since
+        return self.changed == since if self.is_date_user_supplied else self.changed <= since
