@@ -164,7 +164,7 @@ class Validators:
     # only an equal date means that nothing has changed.
     is_date_user_supplied: bool = False
 
-    def fields(self, now_ms: int) -> list[tuple[bytes, bytes]]:
+    def response_headers(self, now_ms: int) -> list[tuple[bytes, bytes]]:
         """Return the ``ETag`` and ``Last-Modified`` response headers."""
         fields = [(b"etag", self.tag.encode())]
         if self.changed is not None:
