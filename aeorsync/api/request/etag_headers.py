@@ -201,18 +201,18 @@ class Validators:
     def _is_current(self, text: str) -> bool:
         """Whether an ETag or a date is exactly the current one."""
         try:
-            return self._is_among(parse_etags(text))
+            return self._has_etag_in(parse_etags(text))
         except BadRequestError:
             return self.changed is not None and parse_date(text) == self.changed
 
-    def _is_among(self, tags: ETags) -> bool:
+    def _has_etag_in(self, tags: ETags) -> bool:
         return self.tag in map(print_etag, tags.names())
 
     def _matches(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
         """Whether the ETag header, or else the date header, matches. None if neither is set."""
         if by_tag in headers:
             tags = parse_etags(headers[by_tag].decode("latin-1"))
-            return tags.is_any or self._is_among(tags)
+            return tags.is_any or self._has_etag_in(tags)
         since = parse_date(headers.get(by_date, b"").decode("latin-1"))
         if since is None or self.changed is None:
             return None
