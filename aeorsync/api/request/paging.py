@@ -139,12 +139,12 @@ class _DeferredPage(Response):
         super().__init__()
         self._node = node
         self._make = make
-        self._share = memory
+        self._memory = memory
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Wait for a walk slot, build the page, and send it."""
-        reply = await self._node.limits.walks.run(self._build_response, self._share.owner, receive)
-        self._share.reserve(len(reply.body))
+        reply = await self._node.limits.walks.run(self._build_response, self._memory.owner, receive)
+        self._memory.reserve(len(reply.body))
         await reply(scope, receive, send)
 
     def _build_response(self) -> Response:
