@@ -138,7 +138,7 @@ class _DeferredPage(Response):
     def __init__(self, node: Node, make: Callable[[View], object], memory: Share) -> None:
         super().__init__()
         self._node = node
-        self._make = make
+        self._build_page = make
         self._memory = memory
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -149,4 +149,4 @@ class _DeferredPage(Response):
 
     def _build_response(self) -> Response:
         with self._node.tree.view() as view:
-            return json_response(self._make(view))
+            return json_response(self._build_page(view))
