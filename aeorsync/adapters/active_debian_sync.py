@@ -442,7 +442,7 @@ async def stop(call: Call) -> Json[Outcome]:
 @_with_console_errors
 async def show_history(call: Call) -> Json[ClusterEvents]:
     """List past replications, newest first."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     links = {peer.node_id: peer.called for peer in await peer_states(call.node)}
     names = {**await bridge.run(call.node.member.names), **links}
     rows = await bridge.run(

@@ -216,7 +216,7 @@ def _store(call: Call, chunk: StoredChunk) -> Taken:
 async def put_chunks(call: Call) -> Json[BatchReply]:
     """Upload multiple chunks."""
     permissions.require_writer(call)
-    query = Query.of(call)
+    query = Query.from_call(call)
     coming = call.request.headers.get(COMING, "")
     if coming.isdecimal() and len(coming) <= _DIGITS:
         await bridge.run(call.node.repository.store.room.require, int(coming))
@@ -410,7 +410,7 @@ class StretchReply(msgspec.Struct, frozen=True):
 async def put_stretch(call: Call) -> Json[StretchReply]:
     """Upload up to 64 MiB of a file for the node to split into chunks and store."""
     permissions.require_writer(call)
-    is_last = Query.of(call).flag("last")
+    is_last = Query.from_call(call).flag("last")
     headers = call.headers()
     check_body(headers)
     body, share, chunker = UploadBody(call, headers), call.share, Chunker()

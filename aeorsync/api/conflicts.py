@@ -98,7 +98,7 @@ routes = Routes()
 async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)
-    paging = Paging.read(Query.of(call), limits.MAX_PAGE)
+    paging = Paging.read(Query.from_call(call), limits.MAX_PAGE)
     return await walk_response(call, partial(_list, call.node, call.caller.access, paging))
 
 

@@ -85,7 +85,7 @@ class _Filter:
     @classmethod
     def read(cls, call: Call) -> "_Filter":
         """Parse the filter of a request. Reject a filter that can never match."""
-        query = Query.of(call)
+        query = Query.from_call(call)
         kinds = query.text("events")
         prefix = query.text("path_prefix")
         return cls(
@@ -180,7 +180,7 @@ async def listen(call: Call) -> Response:
     """Stream file changes as server-sent events."""
     reserve_stream(call)
     permissions.require_login(call)
-    query = Query.of(call)
+    query = Query.from_call(call)
     event_filter = _Filter.read(call)
     if event_filter.folder is not None and "*" in event_filter.folder:
         await bridge.run(_require_folder, call, event_filter.folder)

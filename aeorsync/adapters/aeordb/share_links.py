@@ -140,7 +140,7 @@ async def make(call: Call) -> Json[ShareLink]:
 )
 async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, in AeorDB's format."""
-    path = paths.parse(Query.of(call).text("path") or "")
+    path = paths.parse(Query.from_call(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
     told = (record for record in found if not is_hidden(record, call.caller.access))
     links = [_to_share_link(call.node, link_base_url(call), record) for record in told]

@@ -138,7 +138,7 @@ async def list_names(call: Call) -> Json[UserNames]:
 )
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
-    with_descendants = Query.of(call).flag("with_made")
+    with_descendants = Query.from_call(call).flag("with_made")
     key_id = id_of(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
     return await revoke(call, key_id, with_made=with_descendants)
@@ -216,7 +216,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
 )
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
-    with_descendants = Query.of(call).flag("with_made")
+    with_descendants = Query.from_call(call).flag("with_made")
     return await revoke(call, id_of(call, "key_id"), with_made=with_descendants)
 
 

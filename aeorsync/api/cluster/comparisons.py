@@ -192,7 +192,7 @@ async def fetch_past_versions(call: Call) -> Json[FetchPastReply]:
 )
 async def repair(call: Call) -> Json[RepairReply]:
     """Compare trees with the peers now, pull the differences, and report the result."""
-    peer = Query.of(call).integer("peer", 1)
+    peer = Query.from_call(call).integer("peer", 1)
     repaired = await call.node.member.repair(peer)
     root = call.node.repository.head.root.hex()
     return json_response(

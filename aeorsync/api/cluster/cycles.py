@@ -46,7 +46,7 @@ class StopReply(msgspec.Struct, frozen=True):
 )
 async def trigger(call: Call) -> Json[TriggerReport]:
     """Run a sync cycle with one or all peers now, and report the result."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     direction = query.text("direction") or "pull"
     if direction not in _DIRECTIONS:
         raise BadRequestError(f"direction must be {' or '.join(_DIRECTIONS)}; nothing was done")
@@ -68,7 +68,7 @@ async def trigger(call: Call) -> Json[TriggerReport]:
 )
 async def stop(call: Call) -> Json[StopReply]:
     """Stop the running sync cycles with one or all peers. Data already received is kept."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     return json_response(StopReply(call.node.member.stop_cycles(query.integer("peer", 1))))
 
 

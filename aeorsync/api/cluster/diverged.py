@@ -61,7 +61,7 @@ class DivergedReply(msgspec.Struct, frozen=True):
 async def list_diverged(call: Call) -> Json[DivergedReply]:
     """List local changes that are not replicated because this node may not write there."""
     node = call.node
-    paging = Paging.read(Query.of(call), _ROWS, _ROWS)
+    paging = Paging.read(Query.from_call(call), _ROWS, _ROWS)
     rights = node.member.rights.writable_paths(node.member.node_id)
     if rights == EVERYTHING:
         return json_response(DivergedReply([]))

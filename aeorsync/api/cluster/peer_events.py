@@ -53,7 +53,7 @@ routes = Routes()
 async def listen(call: Call) -> Response:
     """Stream notifications to a peer when there are changes to pull."""
     reserve_stream(call)
-    query = Query.of(call)
+    query = Query.from_call(call)
     asker = query.integer("node_id", 1) or 0
     return EventStream(
         _stream(call, asker, is_brief=query.flag("brief")), keepalive_interval(call)

@@ -177,7 +177,7 @@ async def join_cluster(call: Call) -> Json[JoinReply]:
     request = await call.body(JoinRequest)
     if not request.node_url:
         raise BadRequestError("node_url is missing")
-    if name := Query.of(call).text("name"):
+    if name := Query.from_call(call).text("name"):
         await _reject_duplicate_name(node, name, request.node_id)
     terms = PeerTerms(label=request.label or UNSET)
     peer = await node.member.admit_joining_node(request.node_url, terms, request.node_id)
@@ -244,7 +244,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
         database=node.repository.database_id,
         version=__version__,
     )
-    if not Query.of(call).flag("brief"):
+    if not Query.from_call(call).flag("brief"):
         return json_response(reply)
     brief = BriefClock(reply.t1, reply.t2, reply.node_id, reply.database, reply.version)
     return Response(msgspec.msgpack.encode(brief), media_type="application/msgpack")

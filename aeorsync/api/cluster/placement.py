@@ -157,7 +157,7 @@ class WorkReply(msgspec.Struct, frozen=True):
 )
 async def show_placement(call: Call) -> Json[PlacementReply]:
     """Get which nodes store the content of which files."""
-    text = Query.of(call).text("path")
+    text = Query.from_call(call).text("path")
     path = None if text is None else parse(text)
     present = await call.node.member.roster.present()
     reply = await bridge.run(_placement, call.node, present, path)
@@ -229,7 +229,7 @@ async def show_work(call: Call) -> Json[WorkReply]:
 
     This queries the other nodes.
     """
-    if Query.of(call).flag("own"):
+    if Query.from_call(call).flag("own"):
         return json_response(WorkReply([_own_work(call.node)]))
     return json_response(WorkReply(await work_of_all(call.node)))
 

@@ -170,7 +170,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
 async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     """Remove a folder's policy, so that the policies of its parents apply."""
     permissions.require_person(call, "cannot change policies")
-    text = Query.of(call).text("path")
+    text = Query.from_call(call).text("path")
     if not text:
         raise BadRequestError("specify the folder: ?path=/photos")
     folder = parse_folder(text)

@@ -99,7 +99,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
     """Delete a file, a symlink or a folder."""
     path, is_folder = call.path, call.raw_path.endswith("/")
     permissions.require(call, path, Op.DELETE)
-    recursive = Query.of(call).flag("recursive")
+    recursive = Query.from_call(call).flag("recursive")
     conditions = etag_headers.conditions(call.node, path, call.headers())
     ready = await prepare_delete(call, path, conditions, recursive=recursive, is_folder=is_folder)
 

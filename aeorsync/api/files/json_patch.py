@@ -75,7 +75,7 @@ class _Original:
 async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
     upload = UploadRequest.read(call, call.headers())
-    depth = Query.of(call).integer("depth", _DEEPEST, ALL)
+    depth = Query.from_call(call).integer("depth", _DEEPEST, ALL)
     with call.node.limits.budget.share(call.caller.quota_account) as share:
         patch = await call.bytes(limits.MAX_PATCH, share.reserve)
         patch = await bridge.run(_to_utf8_json, patch, "the patch")

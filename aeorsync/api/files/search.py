@@ -117,7 +117,7 @@ async def search(call: Call) -> Json[SearchReply]:
     """
     permissions.require_login(call)
     index = _index(call.node)
-    query = Query.of(call)
+    query = Query.from_call(call)
     folder = paths.parse(query.text("in") or "/")
     permissions.require_enter(call, folder)
     if folder != paths.ROOT:

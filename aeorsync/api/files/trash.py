@@ -86,7 +86,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     Without ``path``, the entry ``/deleted`` is read instead if it exists, because it has the same
     URL.
     """
-    query = Query.of(call)
+    query = Query.from_call(call)
     paging = None if query.text("after") is None else Paging.read(query)
     limit = query.integer("limit", 0, MAX_PAGE)
     text = query.text("path")

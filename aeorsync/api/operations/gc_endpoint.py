@@ -61,7 +61,7 @@ async def gc(call: Call) -> Json[GcReply]:
 
     The response is sent when the collection has finished.
     """
-    query = Query.of(call)
+    query = Query.from_call(call)
     days = query.integer("backup_days", 0)
     how = GcArgs(
         dry_run=query.flag("dry_run"),

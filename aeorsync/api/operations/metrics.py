@@ -124,7 +124,7 @@ def _node_sync_health(node: Node) -> SyncHealth:
 )
 async def show_history(call: Call) -> Json[CyclesReply]:
     """List past sync cycles with each peer, newest first."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     limit = query.integer("limit", 1, DEFAULT_LIMIT) or DEFAULT_LIMIT
     if limit > MAX_LIMIT:
         raise BadRequestError(f"limit must be a whole number from 1 to {MAX_LIMIT}")

@@ -134,7 +134,7 @@ async def begin_download(call: Call) -> Json[DownloadAddress]:
 
 def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | None:
     """Return the function that builds the requested response, or None for the page."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     fields = call.headers()
     if query.texts("download") or query.texts("preview"):
         return contents.send_contents

@@ -123,7 +123,7 @@ def _list(visit: Visit) -> SharedReply:
     )
     if link.hand_in:
         return reply
-    query = Query.of(visit.call)
+    query = Query.from_call(visit.call)
     is_paged = query.text("after") is not None or query.text("limit") is not None
     paging = Paging.read(query) if is_paged else Paging("", MAX_DOWNLOAD_ENTRIES)
     with visit.call.node.repository.view() as view:
@@ -244,7 +244,7 @@ async def send_contents(visit: Visit) -> Response:
         raise DeniedError("this link only accepts uploads: curl -T FILE LINK/")
     call, node = visit.call, visit.call.node
     is_head = call.request.method == "HEAD"
-    query = Query.of(call)
+    query = Query.from_call(call)
     is_preview = bool(query.texts("preview"))
     if is_preview and visit.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")

@@ -124,7 +124,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
 def _level(call: Call) -> Level | None:
     text = call.request.headers.get(CONSISTENCY)
     if text is None and b"consistency=" in call.request.scope["query_string"]:
-        text = Query.of(call).text("consistency")
+        text = Query.from_call(call).text("consistency")
     return None if text is None else parse_level(text)
 
 

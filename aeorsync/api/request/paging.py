@@ -77,7 +77,7 @@ def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L
     ``reply`` is the list, in any order, or an object with the list in ``items``. The ``name`` of
     an item must never change.
     """
-    query = Query.of(call)
+    query = Query.from_call(call)
     if query.text("after") is None and query.text("limit") is None:
         return json_response(reply)
     paging = Paging.read(query)

@@ -55,7 +55,7 @@ class Query:
             self._values.setdefault(name, []).append(value)
 
     @classmethod
-    def of(cls, call: Call) -> "Query":
+    def from_call(cls, call: Call) -> "Query":
         """Return the query of a call."""
         return cls(call.request.scope["query_string"])
 

@@ -129,7 +129,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
 )
 async def show_history(call: Call) -> Json[HistoryReply]:
     """Get the version history of a path, newest first."""
-    paging = Paging.read(Query.of(call), _DEFAULT, _MAX_LIMIT)
+    paging = Paging.read(Query.from_call(call), _DEFAULT, _MAX_LIMIT)
     path = call.path
     permissions.require(call, path, Op.READ, _no_history_error(path).message)
     return json_response(await bridge.run(_show, call, paging, permissions.positions_of(call)))

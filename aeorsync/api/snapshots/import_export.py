@@ -107,7 +107,7 @@ class HeadReply(msgspec.Struct, frozen=True):
 )
 async def export(call: Call) -> Response:
     """Export the current tree or a snapshot as a file."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     name = query.text("snapshot") or query.text("hash") or None
     return await _send(call, "export", snapshot=name, base=None)
 
@@ -129,7 +129,7 @@ async def export(call: Call) -> Response:
 )
 async def diff(call: Call) -> Response:
     """Export the difference between two trees as a patch file."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     base = query.text("from")
     if not base:
         raise BadRequestError(
@@ -201,7 +201,7 @@ def _prepend(first: bytes, rest: Generator[bytes, None, None]) -> Generator[byte
 )
 async def import_(call: Call) -> Json[ImportReply]:
     """Import an exported file by merging its entries into the tree."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     system = query.flag("system")
     query.flag("force")
     query.flag("promote")
@@ -284,7 +284,7 @@ def _import(node: Node, path: Path, *, system: bool) -> ImportResult:
 )
 async def promote(call: Call) -> Json[HeadReply]:
     """Restore the whole tree to a snapshot, identified by its root hash."""
-    root = (Query.of(call).text("hash") or "").lower()
+    root = (Query.from_call(call).text("hash") or "").lower()
     if not root or not revision.is_root(root):
         raise BadRequestError("hash must be the root of a snapshot")
     if root == call.node.repository.head.root.hex():

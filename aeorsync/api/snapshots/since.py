@@ -48,7 +48,7 @@ class ChangesSinceReply(msgspec.Struct, frozen=True):
 )
 async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """List the changes since a snapshot."""
-    paging = Paging.read(Query.of(call))
+    paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["id_or_name"]
     return json_response(await bridge.run(_show, call.node, name, paging))
 
@@ -61,7 +61,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
 )
 async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """List the changes in a fork."""
-    paging = Paging.read(Query.of(call))
+    paging = Paging.read(Query.from_call(call))
     name = call.request.path_params["name"]
     return json_response(await bridge.run(_show_fork, call.node, name, paging))
 

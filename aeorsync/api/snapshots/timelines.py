@@ -49,7 +49,7 @@ routes = Routes()
 )
 async def show_timeline(call: Call) -> Json[Timeline]:
     """List the changes in a directory, newest first, and mark bursts of damage."""
-    query = Query.of(call)
+    query = Query.from_call(call)
     before = query.integer("before", 0)
     limit = min(query.integer("limit", 1) or _DEFAULT_LIMIT, _MAX_LIMIT)
     return json_response(await call.run_queued(lambda: _timeline(call, limit, before)))
