@@ -212,7 +212,7 @@ async def download(call: Call) -> Response:
 )
 async def download_by_url(call: Call) -> Response:
     """Download a ZIP archive. Without `path`, this URL refers to the file `/download`."""
-    return await archive(call, Query.from_call(call).texts("path"))
+    return await archive(call, Query.from_call(call).all_values("path"))
 
 
 async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = None) -> Response:

@@ -136,7 +136,7 @@ def _select_responder(call: Call) -> Callable[[Visit], Awaitable[Response]] | No
     """Return the function that builds the requested response, or None for the page."""
     query = Query.from_call(call)
     fields = call.headers()
-    if query.texts("download") or query.texts("preview"):
+    if query.all_values("download") or query.all_values("preview"):
         return contents.send_contents
     wanted = fields.get(b"accept", b"")
     if b"application/json" in wanted and b"text/html" not in wanted:

@@ -245,7 +245,7 @@ async def send_contents(visit: Visit) -> Response:
     call, node = visit.call, visit.call.node
     is_head = call.request.method == "HEAD"
     query = Query.from_call(call)
-    is_preview = bool(query.texts("preview"))
+    is_preview = bool(query.all_values("preview"))
     if is_preview and visit.link.downloads is not None:
         raise DeniedError("this link has a number of downloads, so there are no previews")
     found = await bridge.run(_look_up, visit)

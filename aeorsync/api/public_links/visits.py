@@ -161,7 +161,7 @@ def _is_suspended(node: Node, key: KeyRecord, link: PublicLink) -> bool:
 def _is_paid(visit: Visit) -> bool:
     if visit.call.request.method == "POST":
         return False  # a POST starts a new download; a pass must not renew itself
-    text = Query.from_call(visit.call).texts("pass")
+    text = Query.from_call(visit.call).all_values("pass")
     return bool(text) and visit.is_pass(text[0], visit.download_purpose())
 
 

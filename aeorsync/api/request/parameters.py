@@ -68,13 +68,13 @@ class Query:
                     unknown_name_message("parameter", name, sorted(known)) + hint
                 )
 
-    def texts(self, name: str) -> list[str]:
+    def all_values(self, name: str) -> list[str]:
         """Return all values of a parameter that may be repeated."""
         return self._values.get(name, [])
 
     def text(self, name: str) -> str | None:
         """Return a parameter as text, or None if it is missing. Reject conflicting values."""
-        values = self.texts(name)
+        values = self.all_values(name)
         if any(value != values[0] for value in values):
             raise BadRequestError(f"the parameter {name!r:.80} has two values")
         return values[0] if values else None

@@ -29,8 +29,8 @@ def test_a_parameter_is_decoded_once() -> None:
 
 def test_a_parameter_has_one_value_unless_it_may_be_repeated() -> None:
     query = Query(b"a=1&a=2&b=3&b=3&f=true&f=1")
-    assert query.texts("a") == ["1", "2"]
-    assert query.texts("c") == []
+    assert query.all_values("a") == ["1", "2"]
+    assert query.all_values("c") == []
     assert query.text("b") == "3"
     for read in (query.text, query.flag, lambda name: query.integer(name, 0)):
         with pytest.raises(BadRequestError, match="has two values"):
