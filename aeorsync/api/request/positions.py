@@ -59,7 +59,7 @@ class FeedPositions:
     secret: bytes  # 32 bytes, the same on every node of the cluster
     access: Access
 
-    def root(self, root: str) -> str:
+    def mask_root(self, root: str) -> str:
         """Return a root hash in hex, keyed if the caller may only compare it for equality."""
         if self.access.is_everything:
             return root

@@ -130,11 +130,11 @@ def find_root(
 def _named_root(node: Node, text: str, positions: FeedPositions) -> bytes:
     """Return the root that the caller knows as ``text``, or empty bytes if there is none.
 
-    See `FeedPositions.root`.
+    See `FeedPositions.mask_root`.
     """
     kept = [*(one.trees[0] for one in snapshots(node.repository)), *kept_roots(node.repository)]
     for root in (node.repository.head.root, *kept):
-        if positions.root(root.hex()) == text:
+        if positions.mask_root(root.hex()) == text:
             return root
     return b""
 

@@ -158,7 +158,7 @@ def _list(node: Node, positions: FeedPositions) -> list[ForkReply]:
 def _reply(node: Node, fork: Fork, positions: FeedPositions) -> ForkReply:
     return ForkReply(
         name=fork.name,
-        root_hash=positions.root(fork.root),
+        root_hash=positions.mask_root(fork.root),
         created_at=fork.created_at,
         id=fork.id,
         base=fork.base or None,

@@ -144,7 +144,7 @@ def _show(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
     found = history(node.repository, path, call.caller.access)
     if not (found.steps or found.unseen or found.past):
         raise _no_history_error(path)
-    head = positions.root(found.head.hex())
+    head = positions.mask_root(found.head.hex())
     # Cursors from servers that listed versions only on the first page have no second part.
     step_mark, _, past_mark = paging.after.partition("/")
     older = (step for step in found.steps if not step_mark or _step_sort_key(step) < step_mark)

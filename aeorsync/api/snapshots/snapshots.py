@@ -397,7 +397,7 @@ async def _restore(
 
 def _list(node: Node, positions: FeedPositions) -> list[SnapshotReply]:
     return [
-        _reply(one, positions.root(one.root), is_here=node.repository.has_trees(one.trees))
+        _reply(one, positions.mask_root(one.root), is_here=node.repository.has_trees(one.trees))
         for one in snapshots.snapshots(node.repository)
     ]
 

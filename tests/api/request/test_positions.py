@@ -70,10 +70,10 @@ def test_arbitrary_text_does_not_decrypt(text: str) -> None:
 
 
 def test_restricted_caller_gets_an_alias_for_a_root_hash() -> None:
-    assert FeedPositions(SECRET, EVERYTHING).root(ROOT) == ROOT
-    named = MINE.root(ROOT)
+    assert FeedPositions(SECRET, EVERYTHING).mask_root(ROOT) == ROOT
+    named = MINE.mask_root(ROOT)
     assert len(named) == 64
     assert named != ROOT
-    assert MINE.root(ROOT) == named
-    assert MINE.root("cd" * 32) != named
-    assert FeedPositions(SECRET, OTHER).root(ROOT) != named
+    assert MINE.mask_root(ROOT) == named
+    assert MINE.mask_root("cd" * 32) != named
+    assert FeedPositions(SECRET, OTHER).mask_root(ROOT) != named
