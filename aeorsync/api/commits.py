@@ -571,7 +571,7 @@ class _CommitOperation:
         return since is not None and since == self._position(draft.view.head)
 
     def _position(self, head: Head) -> str:
-        return self.positions.at(head, self.node.repository.epoch)
+        return self.positions.position_at_head(head, self.node.repository.epoch)
 
     def _end(self, reply: CommitReply) -> tuple[str, tuple[str, ...]] | None:
         """Return the position and implicitly created folders, or None if they are unknown."""

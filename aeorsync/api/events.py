@@ -123,7 +123,7 @@ class _Filter:
         if self.is_unrestricted and self.folder in {None, ROOT}:
             return news.serialized
         mark = self.mark(news.seq, news.epoch)
-        root = "" if news.head is None else self.positions.at(news.head, news.epoch)
+        root = "" if news.head is None else self.positions.position_at_head(news.head, news.epoch)
         data = news.filtered(self.has, self.positions.access.may_know, mark, root)
         return None if data is None else format_event(news.kind, data, mark)
 

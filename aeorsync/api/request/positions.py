@@ -76,7 +76,7 @@ class FeedPositions:
         """Decrypt a position in the change feed. Return None if ``text`` is invalid."""
         return _decode(self._decrypt(b"place", text), FeedPosition)
 
-    def at(self, head: Head, epoch: int) -> str:
+    def position_at_head(self, head: Head, epoch: int) -> str:
         """Return the encoded position of a client that is up to date with a head.
 
         ``epoch`` is the epoch of the database that assigned ``head.seq``.
