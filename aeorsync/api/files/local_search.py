@@ -107,7 +107,7 @@ def search_locally(
     """
     positions = FeedPositions(node.seal_secret, request.access)
     start = (
-        positions.open_sealed(_cursor_purpose(node), after, SearchCursor)
+        positions.decrypt_value(_cursor_purpose(node), after, SearchCursor)
         if after
         else SearchCursor()
     )

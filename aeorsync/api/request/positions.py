@@ -98,7 +98,7 @@ class FeedPositions:
         """Encrypt a position of another kind; returns hex digits."""
         return self._encrypt(purpose, _encode(position), _BLOCK)
 
-    def open_sealed(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
+    def decrypt_value(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
         """Decrypt a value that `seal` encrypted for this purpose. Return None if it is invalid."""
         return _decode(self._decrypt(purpose, text), shape)
 
