@@ -258,7 +258,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         command = "aeorsync start --join ADDRESS --join-token CODE"
         raise ConflictError(f"this code is for a node: {command}")
 
-    async def make() -> Admission:
+    async def create_credential() -> Admission:
         keys = await bridge.run(_keys_visible_to_inviter, node, terms)
         name = _name(guest.name)
         if terms.is_for_node:
@@ -273,7 +273,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         made = await bridge.await_result(adding)
         return Admission(made.label or name, text, made)
 
-    return await found.redeem(by, make, node.wall.monotonic())
+    return await found.redeem(by, create_credential, node.wall.monotonic())
 
 
 def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:
