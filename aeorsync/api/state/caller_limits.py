@@ -5,7 +5,7 @@ If the budget is exhausted, the client is told to retry before more of the reque
 is therefore bounded for any number of clients, and a slow client holds only the bytes that have
 arrived.
 
-    all requests together    `BYTES`
+    all requests together    `MEMORY_BUDGET_BYTES`
     requests of one caller   half of that, so that no caller can take everything
     peers' chunk ids         not counted, so that large uploads do not stop nodes from syncing
 
@@ -33,7 +33,7 @@ from aeorsync.runtime import bridge, passwords, randomness
 from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 
-BYTES: Final = 512 * MIB
+MEMORY_BUDGET_BYTES: Final = 512 * MIB
 MAX_PARSED: Final = 192 * MIB
 """Maximum memory of one parsed body, in bytes. It is less than one caller's limit."""
 _STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
@@ -93,7 +93,7 @@ def estimate_parsed_size(text: bytes) -> int:
 class Budget:
     """The memory budget shared by all requests, in bytes. Thread-safe."""
 
-    def __init__(self, limit: int = BYTES) -> None:
+    def __init__(self, limit: int = MEMORY_BUDGET_BYTES) -> None:
         self.available = limit
         self._max_per_caller = limit // 2
         self._held: dict[bytes, int] = {}

@@ -227,7 +227,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
 
     async def receive() -> Message:
         budget = call.here.node.limits.budget
-        held.append(caller_limits.BYTES - budget.available)
+        held.append(caller_limits.MEMORY_BUDGET_BYTES - budget.available)
         if len(held) > 3:
             return {"type": "http.disconnect"}
         return {"type": "http.request", "body": piece, "more_body": True}
@@ -244,7 +244,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
         gc.enable()
     assert held[0] == 0
     assert held[1] >= size  # from the first byte
-    assert call.here.node.limits.budget.available == caller_limits.BYTES
+    assert call.here.node.limits.budget.available == caller_limits.MEMORY_BUDGET_BYTES
 
 
 @pytest.mark.parametrize("size", [5, PIECE + SMALL])
