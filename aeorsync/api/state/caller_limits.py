@@ -34,7 +34,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 
 MEMORY_BUDGET_BYTES: Final = 512 * MIB
-MAX_PARSED: Final = 192 * MIB
+MAX_PARSED_BYTES: Final = 192 * MIB
 """Maximum memory of one parsed body, in bytes. It is less than one caller's limit."""
 _STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
 """Maximum overhead in bytes of each quote, comma, bracket and brace once JSON is parsed."""
@@ -154,7 +154,7 @@ class Share:
     def reserve_for_json(self, text: bytes) -> None:
         """Reserve the memory that parsed JSON needs in addition to its text."""
         weight = estimate_parsed_size(text)
-        if weight > MAX_PARSED:
+        if weight > MAX_PARSED_BYTES:
             raise TooLargeError("the body has too many values; nothing was changed; send fewer")
         self.reserve(weight - len(text))
 
