@@ -42,7 +42,7 @@ _STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
 
 T = TypeVar("T")
 
-WALKS: Final = 2
+MAX_CONCURRENT_WALKS: Final = 2
 CALLERS: Final = 6
 """Maximum number of concurrent walks, if they belong to different callers."""
 FEW: Final = 20
@@ -189,7 +189,7 @@ class Share:
 class WalkLimit:
     """Limits concurrent long tree walks and queues the rest. Used on a single event loop.
 
-    A caller that requests many walks delays only itself. `WALKS` run concurrently, plus the first
+    A caller that requests many walks delays only itself. `MAX_CONCURRENT_WALKS` run concurrently, plus the first
     walk of each other caller, up to `CALLERS` in total. Beyond that, callers are served
     round-robin. A walk is cancelled when its client disconnects. A short walk needs no slot, as
     long as its caller has only a few of them (`inline_row_limit`).
@@ -208,7 +208,7 @@ class WalkLimit:
         one = Counter((owner,))
         with self._short_lock:
             self._short_walks += one
-            is_crowded = self._short_walks[owner] > WALKS
+            is_crowded = self._short_walks[owner] > MAX_CONCURRENT_WALKS
         try:
             yield min(rows, FEW) if is_crowded or access.is_slow else rows
         finally:
@@ -248,7 +248,7 @@ class WalkLimit:
             self._release_slot(owner)
 
     def _has_free_slot(self, owner: bytes) -> bool:
-        return self._running.total() < (WALKS if owner in self._running else CALLERS)
+        return self._running.total() < (MAX_CONCURRENT_WALKS if owner in self._running else CALLERS)
 
     async def _acquire_slot(self, owner: bytes) -> None:
         if self._has_free_slot(owner):

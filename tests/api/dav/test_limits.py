@@ -152,7 +152,7 @@ def test_parallel_listings_of_one_caller_read_two_pages_at_a_time(call: Browser)
         patch.object(propfind._Listing, "next_page", counted),
     ):
         assert call.run(list_all()) == [13] * 40
-    assert max(counts) <= caller_limits.WALKS
+    assert max(counts) <= caller_limits.MAX_CONCURRENT_WALKS
 
 
 # Stored properties and locks

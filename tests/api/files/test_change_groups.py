@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.state.caller_limits import WALKS, Budget
+from aeorsync.api.state.caller_limits import MAX_CONCURRENT_WALKS, Budget
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
@@ -107,7 +107,7 @@ def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: 
 
     with patch.object(call.repository, "run_apart", counted):
         assert call.run(copy_all()) == [200] * 5
-    assert max(counts) <= WALKS
+    assert max(counts) <= MAX_CONCURRENT_WALKS
 
 
 def test_a_change_of_a_large_directory_is_charged_to_its_callers_memory(call: Browser) -> None:

@@ -14,7 +14,7 @@ from aeorsync.api.state.caller_limits import (
     CALLERS,
     FEW,
     WAITING,
-    WALKS,
+    MAX_CONCURRENT_WALKS,
     Budget,
     RateLimit,
     WalkLimit,
@@ -47,7 +47,7 @@ async def test_a_walk_ends_when_its_client_leaves() -> None:
         await leaves.wait()
         return {"type": "http.disconnect"}
 
-    for _ in range(WALKS + 1):
+    for _ in range(MAX_CONCURRENT_WALKS + 1):
         begun = threading.Event()
         walk = asyncio.create_task(limit.run(lambda begun=begun: endless(begun), b"", receive))
         await asyncio.to_thread(begun.wait)
@@ -60,7 +60,7 @@ async def test_a_walk_ends_when_its_client_leaves() -> None:
 
 async def test_cancelled_waiter_passes_its_slot_to_the_next() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    first = [await begun(limit, b"a", gate.wait) for _ in range(WALKS)]
+    first = [await begun(limit, b"a", gate.wait) for _ in range(MAX_CONCURRENT_WALKS)]
     gone = await begun(limit, b"b", lambda: "gone")
     last = await begun(limit, b"b", lambda: "last")
     gone.cancel()
@@ -82,7 +82,7 @@ async def test_walk_queue_is_limited_per_caller() -> None:
 
 async def test_walks_of_one_caller_do_not_block_another_caller() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    much = [await begun(limit, b"much", gate.wait) for _ in range(3 * WALKS)]
+    much = [await begun(limit, b"much", gate.wait) for _ in range(3 * MAX_CONCURRENT_WALKS)]
     try:
         assert await asyncio.wait_for(limit.run(lambda: "done", b"other"), 30) == "done"
     finally:
