@@ -43,7 +43,7 @@ _STRING, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
 T = TypeVar("T")
 
 MAX_CONCURRENT_WALKS: Final = 2
-CALLERS: Final = 6
+MAX_WALKING_CALLERS: Final = 6
 """Maximum number of concurrent walks, if they belong to different callers."""
 FEW: Final = 20
 """Number of rows that any caller may always read without a walk slot."""
@@ -190,7 +190,7 @@ class WalkLimit:
     """Limits concurrent long tree walks and queues the rest. Used on a single event loop.
 
     A caller that requests many walks delays only itself. `MAX_CONCURRENT_WALKS` run concurrently, plus the first
-    walk of each other caller, up to `CALLERS` in total. Beyond that, callers are served
+    walk of each other caller, up to `MAX_WALKING_CALLERS` in total. Beyond that, callers are served
     round-robin. A walk is cancelled when its client disconnects. A short walk needs no slot, as
     long as its caller has only a few of them (`inline_row_limit`).
     """
@@ -248,7 +248,7 @@ class WalkLimit:
             self._release_slot(owner)
 
     def _has_free_slot(self, owner: bytes) -> bool:
-        return self._running.total() < (MAX_CONCURRENT_WALKS if owner in self._running else CALLERS)
+        return self._running.total() < (MAX_CONCURRENT_WALKS if owner in self._running else MAX_WALKING_CALLERS)
 
     async def _acquire_slot(self, owner: bytes) -> None:
         if self._has_free_slot(owner):

@@ -11,7 +11,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Message
 
 from aeorsync.api.state.caller_limits import (
-    CALLERS,
+    MAX_WALKING_CALLERS,
     FEW,
     WAITING,
     MAX_CONCURRENT_WALKS,
@@ -92,7 +92,7 @@ async def test_walks_of_one_caller_do_not_block_another_caller() -> None:
 
 async def test_number_of_concurrently_walking_callers_is_limited() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    first = [await begun(limit, b"%d" % number, gate.wait) for number in range(CALLERS)]
+    first = [await begun(limit, b"%d" % number, gate.wait) for number in range(MAX_WALKING_CALLERS)]
     last = await begun(limit, b"last", gate.is_set)
     await asyncio.to_thread(gate.set)
     assert await last
