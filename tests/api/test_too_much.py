@@ -13,7 +13,7 @@ from aeorsync.api import commits
 from aeorsync.api.files import fetch
 from aeorsync.api.files.fetch import FetchRequest
 from aeorsync.api.state import caller_limits
-from aeorsync.api.state.caller_limits import FEW, WalkLimit
+from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, WalkLimit
 from aeorsync.core.globs import Glob
 from aeorsync.errors import TooLargeError
 from aeorsync.storage.repository import Repository
@@ -22,7 +22,7 @@ from aeorsync.wire.sync import FRAMES_TYPE
 from tests.api.conftest import Browser
 
 READS = {"**": "-r--l---"}
-FILES = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * FEW)]
+FILES = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * MIN_INLINE_ROWS)]
 
 
 def starred(letter: str) -> list[dict[str, str]]:
@@ -60,7 +60,7 @@ def test_listing_with_slow_rules_is_subject_to_the_concurrency_limit(
     plain, slow = (key_with(call, rules).json()["key"] for rules in ([READS], starred("b")))
     for before, url in enumerate(("/files/d/", "/files/d/?after=")):
         told = call.json("GET", url, token=plain)
-        assert (len(told["items"]), len(turns)) == (2 * FEW, before)
+        assert (len(told["items"]), len(turns)) == (2 * MIN_INLINE_ROWS, before)
         assert (call.json("GET", url, token=slow), len(turns)) == (told, before + 1)
 
 
@@ -152,7 +152,7 @@ def test_only_large_fetches_and_patches_use_a_concurrency_slot(
     for count, taken in ((1, 0), (30_000, 2)):
         names = {f"name {at}": at for at in range(count)}
         assert call("PATCH", "/files/a.json", json=names, headers=patch).is_success
-        items = [{"path": "/a.json", "max_bytes": 1}] * min(count, 2 * FEW)
+        items = [{"path": "/a.json", "max_bytes": 1}] * min(count, 2 * MIN_INLINE_ROWS)
         assert call("POST", "/files/fetch", json={"items": items}).is_success
         assert len(turns) == taken
 

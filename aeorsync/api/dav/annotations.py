@@ -9,7 +9,7 @@ from functools import partial
 
 from aeorsync.api.dav.dead_properties import DeadProperties, Record
 from aeorsync.api.dav.locks import Locks
-from aeorsync.api.state.caller_limits import FEW
+from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.paths import TreePath
 from aeorsync.runtime.bridge import run
@@ -54,7 +54,7 @@ async def _remove_unused(call: Call, dead: DeadProperties, path: TreePath) -> No
 async def _process(
     call: Call, records: Sequence[Record], work: Callable[[Sequence[Record]], None]
 ) -> None:
-    if len(records) > FEW:
+    if len(records) > MIN_INLINE_ROWS:
         await call.node.limits.walks.run_continuation(partial(work, records), call.share.owner)
     elif records:
         await run(work, records)

@@ -16,7 +16,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
 
-from aeorsync.api.state.caller_limits import FEW
+from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
@@ -112,7 +112,7 @@ def _count_first_group(call: Call, extents: list[Extent]) -> int:
 
 
 def _limit(call: Call) -> int:
-    return FEW if call.caller.access.is_slow else LARGE
+    return MIN_INLINE_ROWS if call.caller.access.is_slow else LARGE
 
 
 def _count_entries(view: View, path: TreePath, maximum: int) -> int:

@@ -21,7 +21,7 @@ from starlette.responses import Response, StreamingResponse
 from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads, with_async_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
-from aeorsync.api.state.caller_limits import FEW, Share
+from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, Share
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import FORK, SNAPSHOT, Access, Call, Json, Revisions, Routes
 from aeorsync.core import paths
@@ -253,7 +253,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         request, items = await bridge.run(_read, call, share, body)
         call.share.reserve(_SENDING + _ITEM_COST * len(items))
     node = call.node
-    is_long = len(items) > FEW or any(item.range.mode in _SEARCHED for item in items)
+    is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SEARCHED for item in items)
     planning = partial(_plan, node, call.caller, request, items)
     plan = await with_async_recovery(
         node, partial(call.run_queued if is_long else bridge.run, planning)

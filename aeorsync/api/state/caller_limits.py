@@ -45,7 +45,7 @@ T = TypeVar("T")
 MAX_CONCURRENT_WALKS: Final = 2
 MAX_WALKING_CALLERS: Final = 6
 """Maximum number of concurrent walks, if they belong to different callers."""
-FEW: Final = 20
+MIN_INLINE_ROWS: Final = 20
 """Number of rows that any caller may always read without a walk slot."""
 WAITING: Final = 64
 """Maximum number of running and queued walks per caller."""
@@ -210,7 +210,7 @@ class WalkLimit:
             self._short_walks += one
             is_crowded = self._short_walks[owner] > MAX_CONCURRENT_WALKS
         try:
-            yield min(rows, FEW) if is_crowded or access.is_slow else rows
+            yield min(rows, MIN_INLINE_ROWS) if is_crowded or access.is_slow else rows
         finally:
             with self._short_lock:
                 self._short_walks -= one

@@ -12,7 +12,7 @@ from starlette.types import Message
 
 from aeorsync.api.state.caller_limits import (
     MAX_WALKING_CALLERS,
-    FEW,
+    MIN_INLINE_ROWS,
     WAITING,
     MAX_CONCURRENT_WALKS,
     Budget,
@@ -109,12 +109,12 @@ def test_inline_row_limit_drops_for_concurrent_reads_or_slow_rules() -> None:
         limit.inline_row_limit(b"a", plain, 999) as three,
         limit.inline_row_limit(b"b", plain, 999) as other,
     ):
-        assert (one, two, three, other) == (999, 999, FEW, 999)
+        assert (one, two, three, other) == (999, 999, MIN_INLINE_ROWS, 999)
     with (
         limit.inline_row_limit(b"a", plain, 999) as again,
         limit.inline_row_limit(b"c", slow, 999) as slowly,
     ):
-        assert (again, slowly) == (999, FEW)
+        assert (again, slowly) == (999, MIN_INLINE_ROWS)
 
 
 def test_rate_limit_window_slides_per_name_and_ignores_refused_attempts() -> None:
