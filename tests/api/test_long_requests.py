@@ -12,7 +12,7 @@ def test_restore_preview_is_subject_to_the_concurrency_limit(call: Browser) -> N
     fill(call, "/d/a")
     body = {"at": call.here.node.wall.now_ms() + 1000, "dry_run": True}
     later(call, 5)
-    with patch.object(caller_limits, "WAITING", 0):
+    with patch.object(caller_limits, "MAX_WALKS_PER_CALLER", 0):
         assert call.status("POST", "/versions/restore/d", json=body) == 429
     assert call.status("POST", "/versions/restore/d", json=body) == 200
 

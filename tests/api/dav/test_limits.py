@@ -122,7 +122,7 @@ def test_only_a_long_request_is_subject_to_the_concurrency_limit(
 ) -> None:
     fill(call, "/d/a", "/d/b", "/d/c", "/d/d")
     with patch.object(propfind, "_PAGE_ROWS", 3):
-        with patch.object(caller_limits, "WAITING", 0):
+        with patch.object(caller_limits, "MAX_WALKS_PER_CALLER", 0):
             assert dav(method, path, body, **fields).status_code == 429
             assert dav("PROPFIND", "/", depth=1).status_code == 207
             assert dav("PUT", "/d/b", b"2", holds="Not <DAV:no-lock>").status_code == 204

@@ -13,7 +13,7 @@ from starlette.types import Message
 from aeorsync.api.state.caller_limits import (
     MAX_WALKING_CALLERS,
     MIN_INLINE_ROWS,
-    WAITING,
+    MAX_WALKS_PER_CALLER,
     MAX_CONCURRENT_WALKS,
     Budget,
     RateLimit,
@@ -71,7 +71,7 @@ async def test_cancelled_waiter_passes_its_slot_to_the_next() -> None:
 
 async def test_walk_queue_is_limited_per_caller() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    many = [await begun(limit, b"a", gate.wait) for _ in range(WAITING)]
+    many = [await begun(limit, b"a", gate.wait) for _ in range(MAX_WALKS_PER_CALLER)]
     with pytest.raises(OverloadedError):
         await limit.run(gate.wait, b"a")
     other = await begun(limit, b"b", lambda: "other")
