@@ -49,7 +49,7 @@ MIN_INLINE_ROWS: Final = 20
 """Number of rows that any caller may always read without a walk slot."""
 MAX_WALKS_PER_CALLER: Final = 64
 """Maximum number of running and queued walks per caller."""
-_MAX_TOTAL_WAITING: Final = 8 * MAX_WALKS_PER_CALLER
+_MAX_TOTAL_WALKS: Final = 8 * MAX_WALKS_PER_CALLER
 
 
 MAX_NAMES = 10_000
@@ -228,7 +228,7 @@ class WalkLimit:
             ClientDisconnect: The client has disconnected.
         """
         count = self._requested.get(owner, 0)
-        if count >= MAX_WALKS_PER_CALLER or sum(self._requested.values()) >= _MAX_TOTAL_WAITING:
+        if count >= MAX_WALKS_PER_CALLER or sum(self._requested.values()) >= _MAX_TOTAL_WALKS:
             raise OverloadedError("this node has too many listings queued; try again")
         self._requested[owner] = count + 1
         try:
