@@ -52,7 +52,7 @@ MAX_WALKS_PER_CALLER: Final = 64
 _MAX_TOTAL_WALKS: Final = 8 * MAX_WALKS_PER_CALLER
 
 
-MAX_NAMES = 10_000
+MAX_RATE_LIMITED_NAMES = 10_000
 
 
 _PASSWORD_WINDOW_S: Final = 60
@@ -311,7 +311,7 @@ class RateLimit:
     used name is evicted.
     """
 
-    def __init__(self, limit: int, window_s: float, max_names: int = MAX_NAMES) -> None:
+    def __init__(self, limit: int, window_s: float, max_names: int = MAX_RATE_LIMITED_NAMES) -> None:
         self._limit = limit
         self._window_s = window_s
         self._max_names = max_names
