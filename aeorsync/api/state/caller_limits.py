@@ -36,7 +36,7 @@ from aeorsync.wire.limits import MIB
 MEMORY_BUDGET_BYTES: Final = 512 * MIB
 MAX_PARSED_BYTES: Final = 192 * MIB
 """Maximum memory of one parsed body, in bytes. It is less than one caller's limit."""
-_QUOTE_COST, _ITEM, _LIST, _OBJECT = 30, 40, 64, 232
+_QUOTE_COST, _COMMA_COST, _LIST, _OBJECT = 30, 40, 64, 232
 """Maximum overhead in bytes of each quote, comma, bracket and brace once JSON is parsed."""
 
 
@@ -86,7 +86,7 @@ class Limits:
 def estimate_parsed_size(text: bytes) -> int:
     """Return an upper bound of the bytes that JSON takes once it is parsed, its text included."""
     count = text.count
-    extra = _QUOTE_COST * count(b'"') + _ITEM * count(b",")
+    extra = _QUOTE_COST * count(b'"') + _COMMA_COST * count(b",")
     return len(text) + extra + _LIST * count(b"[") + _OBJECT * count(b"{")
 
 
