@@ -36,7 +36,7 @@ from aeorsync.wire.limits import MIB
 MEMORY_BUDGET_BYTES: Final = 512 * MIB
 MAX_PARSED_BYTES: Final = 192 * MIB
 """Maximum memory of one parsed body, in bytes. It is less than one caller's limit."""
-_QUOTE_COST, _COMMA_COST, _LIST_COST, _OBJECT = 30, 40, 64, 232
+_QUOTE_COST, _COMMA_COST, _LIST_COST, _OBJECT_COST = 30, 40, 64, 232
 """Maximum overhead in bytes of each quote, comma, bracket and brace once JSON is parsed."""
 
 
@@ -87,7 +87,7 @@ def estimate_parsed_size(text: bytes) -> int:
     """Return an upper bound of the bytes that JSON takes once it is parsed, its text included."""
     count = text.count
     extra = _QUOTE_COST * count(b'"') + _COMMA_COST * count(b",")
-    return len(text) + extra + _LIST_COST * count(b"[") + _OBJECT * count(b"{")
+    return len(text) + extra + _LIST_COST * count(b"[") + _OBJECT_COST * count(b"{")
 
 
 class Budget:
