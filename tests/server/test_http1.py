@@ -10,7 +10,7 @@ import pytest
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.state.caller_limits import Budget
+from aeorsync.api.state.caller_limits import MemoryBudget
 from aeorsync.runtime.long_body import BODY_BLOCK_SIZE as MOST
 from aeorsync.runtime.long_body import EXTENSION
 from aeorsync.server import http1
@@ -244,7 +244,7 @@ class Reader:
     """An application that records body pieces and optionally provides a memory budget."""
 
     def __init__(self, memory: int = 0) -> None:
-        self.budget, self.lends = Budget(memory), bool(memory)
+        self.budget, self.lends = MemoryBudget(memory), bool(memory)
         self.parts: list[bytes] = []
         self.held: list[int] = []
 

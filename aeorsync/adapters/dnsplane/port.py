@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane.messages import AdminChange, AdminFail, AdminOk
 from aeorsync.adapters.dnsplane.records import RecordFiles, Senders, import_snapshot
-from aeorsync.api.state.caller_limits import Budget
+from aeorsync.api.state.caller_limits import MemoryBudget
 from aeorsync.api.state.node import Node
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
@@ -147,7 +147,7 @@ class Session:
     reader: StreamReader
     writer: StreamWriter
     caller: str  # its address, for the log
-    budget: Budget
+    budget: MemoryBudget
 
     async def run(self, secret: Callable[[], str], handle: Handler) -> None:
         """Serve the client until it disconnects, times out or sends an invalid message.

@@ -65,7 +65,7 @@ class Limits:
     def __init__(self) -> None:
         # Failed logins by address, with any API key.
         self.address_logins = RateLimit(limits.MAX_ADDRESS_LOGINS, limits.LOGIN_WINDOW_S)
-        self.budget = Budget()
+        self.budget = MemoryBudget()
         # The locks and properties that each caller has stored through WebDAV. See `api.dav.locks`
         # and `api.dav.dead_properties`.
         self.dav_locks = PathIndex[Any]()
@@ -90,7 +90,7 @@ def estimate_parsed_size(text: bytes) -> int:
     return len(text) + extra + _LIST_COST * count(b"[") + _OBJECT_COST * count(b"{")
 
 
-class Budget:
+class MemoryBudget:
     """The memory budget shared by all requests, in bytes. Thread-safe."""
 
     def __init__(self, limit: int = MEMORY_BUDGET_BYTES) -> None:
@@ -134,7 +134,7 @@ class Budget:
 class Share:
     """The memory reserved by one request, released at the end of its ``with`` block."""
 
-    def __init__(self, budget: Budget, owner: bytes) -> None:
+    def __init__(self, budget: MemoryBudget, owner: bytes) -> None:
         self._budget = budget
         self.owner = owner
         self._held = 0

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane import port
 from aeorsync.adapters.dnsplane.port import Session, token_matches
-from aeorsync.api.state.caller_limits import Budget
+from aeorsync.api.state.caller_limits import MemoryBudget
 
 
 def test_empty_secret_never_matches() -> None:
@@ -24,7 +24,7 @@ def talk(client: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitabl
         return None
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await Session(reader, writer, "here", Budget(1 << 20)).run(lambda: "t", answer)
+        await Session(reader, writer, "here", MemoryBudget(1 << 20)).run(lambda: "t", answer)
         writer.close()
 
     async def whole() -> None:

@@ -91,7 +91,7 @@ def test_a_listing_under_many_locks_is_sent_in_small_pages(call: Browser, dav: D
 
 def test_a_parsed_body_counts_as_memory_of_its_caller(call: Browser, dav: Dav) -> None:
     dav("PUT", "/a", b"1")
-    call.here.node.limits.budget = caller_limits.Budget(4 * MIB)
+    call.here.node.limits.budget = caller_limits.MemoryBudget(4 * MIB)
     assert dav("PROPPATCH", "/a", update(f"<x:a>{'<b/>' * 5000}</x:a>")).status_code == 429
     assert dav("PROPPATCH", "/a", RED).status_code == 207
 

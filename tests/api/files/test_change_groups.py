@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.state.caller_limits import MAX_CONCURRENT_WALKS, Budget
+from aeorsync.api.state.caller_limits import MAX_CONCURRENT_WALKS, MemoryBudget
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
@@ -112,7 +112,7 @@ def test_parallel_changes_of_large_directories_obey_the_concurrency_limit(call: 
 
 def test_a_change_of_a_large_directory_is_charged_to_its_callers_memory(call: Browser) -> None:
     make_directory(call, "/d", LARGE)
-    with patch.object(call.here.node.limits, "budget", Budget(2 * MIB)):
+    with patch.object(call.here.node.limits, "budget", MemoryBudget(2 * MIB)):
         assert statuses(call, {"op": "delete", "path": "/d", "recursive": True}) == [429]
     assert call.read("/d/0") == b"x"
 

@@ -15,7 +15,7 @@ from aeorsync.api.state.caller_limits import (
     MIN_INLINE_ROWS,
     MAX_WALKS_PER_CALLER,
     MAX_CONCURRENT_WALKS,
-    Budget,
+    MemoryBudget,
     RateLimit,
     WalkLimit,
     estimate_parsed_size,
@@ -145,7 +145,7 @@ def test_rate_limiter_evicts_the_least_recently_used_name() -> None:
 
 
 def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
-    budget = Budget(1000)
+    budget = MemoryBudget(1000)
     with budget.share(b"a") as first, budget.share(b"a") as second, budget.share(b"b") as other:
         first.reserve(300)
         second.reserve(200)
