@@ -26,7 +26,7 @@ from aeorsync.api.bodies.frames import ChunkReceiver, read_frames
 from aeorsync.api.files.symlinks import check_target
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     ID,
@@ -233,7 +233,7 @@ class CommitChunks:
                 self.kinds[name] = media_types.type_of_bytes(plain)
 
 
-async def _read_framed_commit(call: Call, share: Share, chunks: CommitChunks) -> CommitRequest:
+async def _read_framed_commit(call: Call, share: MemoryReservation, chunks: CommitChunks) -> CommitRequest:
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)

@@ -14,7 +14,7 @@ from typing import Final, Self
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.web.endpoint import Call, Parameter
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import AeorError, BadRequestError, CorruptError
@@ -84,7 +84,7 @@ class ChunkReceiver:
     def __init__(
         self,
         call: Call,
-        share: Share,
+        share: MemoryReservation,
         on_stored: StoredCallback | None = None,
         *,
         flushes: bool = True,
@@ -212,7 +212,7 @@ def chunk_mismatch_error(chunk: StoredChunk, error: CorruptError) -> BadRequestE
     return refusal
 
 
-async def read_frames(call: Call, share: Share, max_frame: int) -> AsyncIterator[list[Frame]]:
+async def read_frames(call: Call, share: MemoryReservation, max_frame: int) -> AsyncIterator[list[Frame]]:
     """Yield the frames of a request body as they arrive."""
     decoder = Decoder(max_frame)
     unfinished = 0

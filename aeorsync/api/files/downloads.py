@@ -33,7 +33,7 @@ from aeorsync.api.request.etag_headers import (
 )
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
@@ -130,7 +130,7 @@ class ReadRequest:
     headers: etag_headers.Headers
     is_head: bool
     access: rules.Access
-    share: Share
+    share: MemoryReservation
 
     @classmethod
     def read(cls, call: Call, raw_path: str) -> "ReadRequest":

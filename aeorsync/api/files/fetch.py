@@ -21,7 +21,7 @@ from starlette.responses import Response, StreamingResponse
 from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads, with_async_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
-from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, Share
+from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, MemoryReservation
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import FORK, SNAPSHOT, Access, Call, Json, Revisions, Routes
 from aeorsync.core import paths
@@ -267,7 +267,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     return StreamingResponse(stream_in_threads(made), media_type="application/json")
 
 
-def _read(call: Call, share: Share, body: bytes) -> tuple[FetchRequest, list[FetchItem]]:
+def _read(call: Call, share: MemoryReservation, body: bytes) -> tuple[FetchRequest, list[FetchItem]]:
     share.reserve_for_json(body)
     request = call.parse(body, FetchRequest)
     return request, _items(request)

@@ -21,7 +21,7 @@ from aeorsync.api.files import uploads
 from aeorsync.api.files.uploads import UploadRequest
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.web.endpoint import Call, Json, Parameter
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
@@ -104,7 +104,7 @@ async def _try_merge(
 
 
 async def _merged(
-    call: Call, upload: UploadRequest, old: _Original, share: Share, patch: bytes, depth: int
+    call: Call, upload: UploadRequest, old: _Original, share: MemoryReservation, patch: bytes, depth: int
 ) -> Content:
     node, document = call.node, None
     if old.version is not None:

@@ -31,7 +31,7 @@ from aeorsync.api.bodies.sending import stream_in_threads
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging, key_of, limit_rows, page_response
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
@@ -247,7 +247,7 @@ class Options:
 
 
 def list_folder(
-    node: Node, view: View, folder: TreePath, options: Options, access: Access, share: Share
+    node: Node, view: View, folder: TreePath, options: Options, access: Access, share: MemoryReservation
 ) -> Response:
     """Return one page of a folder, filtered by the caller's permissions. Blocking.
 
@@ -472,7 +472,7 @@ class LongListing(Response):
         rows: Callable[[View], Iterator[Child]],
         order: Order,
         item: Callable[[Child], Any],
-        share: Share,
+        share: MemoryReservation,
     ) -> None:
         super().__init__()
         self._node = node
@@ -542,7 +542,7 @@ class _SortKeys:
     """Sort keys of either folders or other rows: all, or those that can be on the page."""
 
     order: Order
-    share: Share
+    share: MemoryReservation
     kept: list[bytes] = field(default_factory=list)
     count: int = 0
     size: int = 0

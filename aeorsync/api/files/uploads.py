@@ -20,7 +20,7 @@ from msgspec import UNSET
 from aeorsync.api.bodies import media_types
 from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.web.endpoint import (
     ETAG,
@@ -317,7 +317,7 @@ def _operation(
     return lambda draft: around(draft, operation)
 
 
-async def _receive(upload: Upload, head: bytes, body: UploadBody, share: Share) -> Content:
+async def _receive(upload: Upload, head: bytes, body: UploadBody, share: MemoryReservation) -> Content:
     """Store a body as it arrives, in smaller pieces if memory is low.
 
     ``head`` already counts toward the request's memory.

@@ -38,7 +38,7 @@ from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Caller
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,
@@ -118,7 +118,7 @@ class _Plan:
 
     view: View
     caller: Caller
-    share: Share
+    share: MemoryReservation
     shared: TreePath | None  # see `archive`
     members: list[_Member] = field(default_factory=list)
 

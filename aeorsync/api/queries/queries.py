@@ -25,7 +25,7 @@ from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import ROWS, Paging, key_of, limit_rows, page_response
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.files import MAX_SORTED
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
@@ -187,7 +187,7 @@ def _encode_sort_number(value: int) -> bytes:
     return (value + _SIGN).to_bytes(_VALUE, "big")
 
 
-def _page_by_name(node: Node, question: FileQuery, page: _Page, share: Share) -> Response:
+def _page_by_name(node: Node, question: FileQuery, page: _Page, share: MemoryReservation) -> Response:
     paging = Paging("", page.limit)
     start = page.after[_VALUE:]
 
@@ -203,7 +203,7 @@ def _page_by_name(node: Node, question: FileQuery, page: _Page, share: Share) ->
         return page_response(node, view, make, page.limit + SHORT, (share, question.access))
 
 
-def _sorted_page(node: Node, question: FileQuery, page: _Page, share: Share) -> Listing:
+def _sorted_page(node: Node, question: FileQuery, page: _Page, share: MemoryReservation) -> Listing:
     with node.tree.view() as view:
         name = question.digest + page.sort.encode() + view.mark(question.folder)
         keys = page.choose(node.files.sorted_folders.get(name) or [])
@@ -220,7 +220,7 @@ def _sorted_page(node: Node, question: FileQuery, page: _Page, share: Share) -> 
 
 
 def _sorted_keys(
-    view: View, question: FileQuery, page: _Page, share: Share
+    view: View, question: FileQuery, page: _Page, share: MemoryReservation
 ) -> tuple[list[bytes], int]:
     """Return the sorted keys of the matches and their size. Large results are windowed."""
     keys = [_START, _END]

@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Parameter, json_response
 from aeorsync.api.web.replies import ListReply
@@ -108,7 +108,7 @@ def page_response(
     view: View,
     page: Callable[[View, int | None], object],
     max_rows: int,
-    requester: tuple[Share, Access],
+    requester: tuple[MemoryReservation, Access],
 ) -> Response:
     """Return the response for a page. Blocking.
 
@@ -135,7 +135,7 @@ def page_response(
 class _DeferredPage(Response):
     """A response that queues for a long tree walk before it builds its page."""
 
-    def __init__(self, node: Node, make: Callable[[View], object], memory: Share) -> None:
+    def __init__(self, node: Node, make: Callable[[View], object], memory: MemoryReservation) -> None:
         super().__init__()
         self._node = node
         self._build_page = make

@@ -99,9 +99,9 @@ class MemoryBudget:
         self._held: dict[bytes, int] = {}
         self._lock = threading.Lock()
 
-    def share(self, owner: bytes = b"") -> "Share":
+    def share(self, owner: bytes = b"") -> "MemoryReservation":
         """Return an empty reservation for one request. Use it in a ``with`` block."""
-        return Share(self, owner)
+        return MemoryReservation(self, owner)
 
     def reserved_by(self, owner: bytes) -> int:
         """Return the bytes that the requests of a caller hold."""
@@ -131,7 +131,7 @@ class MemoryBudget:
                 del self._held[owner]
 
 
-class Share:
+class MemoryReservation:
     """The memory reserved by one request, released at the end of its ``with`` block."""
 
     def __init__(self, budget: MemoryBudget, owner: bytes) -> None:

@@ -24,7 +24,7 @@ import msgspec
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
-from aeorsync.api.state.caller_limits import Share
+from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.api.web.json_body import parse_body
@@ -90,7 +90,7 @@ class Call:
     request: Request
     node: Node
     caller: Caller
-    share: Share  # the memory reserved for the request until its response is sent
+    share: MemoryReservation  # the memory reserved for the request until its response is sent
     # The idempotency state of the request. None for an endpoint without `ID`.
     idempotency: IdempotentRequest | None = None
     intent: Intent = OURS  # metadata for all changes of the request; `commit` adds the response
