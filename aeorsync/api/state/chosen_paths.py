@@ -10,7 +10,7 @@ from aeorsync.errors import OverloadedError
 from aeorsync.runtime import randomness
 from aeorsync.wire.limits import MIB
 
-LIFE_S: Final = 5 * 60
+LIFETIME_S: Final = 5 * 60
 MAX_OWN: Final = 16 * MIB
 """Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
 MAX_HELD: Final = 64 * MIB
@@ -38,7 +38,7 @@ class DownloadSelections:
         if sum(sizes.values()) + len(joined) > MAX_HELD:
             raise OverloadedError("too many large downloads begin just now; try again in a moment")
         name = randomness.token_hex(_SIZE)
-        self._kept[owner, name] = joined, now + LIFE_S
+        self._kept[owner, name] = joined, now + LIFETIME_S
         return name
 
     def find(self, owner: bytes, name: str, now: float) -> list[str] | None:

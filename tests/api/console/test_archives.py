@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.state.chosen_paths import LIFE_S, MAX_HELD, MAX_OWN, DownloadSelections
+from aeorsync.api.state.chosen_paths import LIFETIME_S, MAX_HELD, MAX_OWN, DownloadSelections
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
@@ -20,7 +20,7 @@ def test_archive_url_works_only_for_the_same_key_and_expires(call: Browser) -> N
     with zipfile.ZipFile(io.BytesIO(call("GET", url, token=key).content)) as archive:
         assert archive.namelist() == ["2.txt", "3.txt"]
     assert call.status("GET", url) == 404
-    call.here.wait(LIFE_S * 1000)
+    call.here.wait(LIFETIME_S * 1000)
     assert call.status("GET", url, token=key) == 404
 
 
@@ -47,4 +47,4 @@ def test_selections_of_all_callers_use_bounded_memory() -> None:
         chosen.add(bytes([owner]), LARGE, 0)
     with pytest.raises(OverloadedError):
         chosen.add(b"late", LARGE, 0)
-    assert chosen.find(b"late", chosen.add(b"late", LARGE, LIFE_S), LIFE_S) == LARGE
+    assert chosen.find(b"late", chosen.add(b"late", LARGE, LIFETIME_S), LIFETIME_S) == LARGE
