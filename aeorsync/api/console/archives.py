@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from aeorsync.api.files import zip_download
 from aeorsync.api.files.zip_download import DownloadRequest
-from aeorsync.api.state.chosen_paths import MAX_OWN
+from aeorsync.api.state.chosen_paths import MAX_BYTES_PER_CALLER
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,
     SNAPSHOT,
@@ -47,7 +47,7 @@ class ArchiveLink(msgspec.Struct, frozen=True):
 )
 async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     """Create a URL for a ZIP archive of files and folders, listed in up to 16 MiB of JSON."""
-    request = await call.body(DownloadRequest, MAX_OWN)
+    request = await call.body(DownloadRequest, MAX_BYTES_PER_CALLER)
     if not request.paths:
         raise BadRequestError("paths must not be empty")
     chosen = await zip_download.check_archive_paths(call, request.paths)

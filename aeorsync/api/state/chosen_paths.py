@@ -11,7 +11,7 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.limits import MIB
 
 LIFETIME_S: Final = 5 * 60
-MAX_OWN: Final = 16 * MIB
+MAX_BYTES_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
 MAX_HELD: Final = 64 * MIB
 _COST: Final = 4096  # overhead of a selection, in bytes
@@ -30,7 +30,7 @@ class DownloadSelections:
         joined = "\0".join(paths).encode()
         self._kept = {key: one for key, one in self._kept.items() if now < one[1]}
         sizes = {key: len(one[0]) + _COST for key, one in self._kept.items()}
-        free_bytes = MAX_OWN - len(joined) - _COST
+        free_bytes = MAX_BYTES_PER_CALLER - len(joined) - _COST
         for key in reversed([key for key in sizes if key[0] == owner]):
             free_bytes -= sizes[key]
             if free_bytes < 0:

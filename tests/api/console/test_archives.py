@@ -5,12 +5,12 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.state.chosen_paths import LIFETIME_S, MAX_HELD, MAX_OWN, DownloadSelections
+from aeorsync.api.state.chosen_paths import LIFETIME_S, MAX_HELD, MAX_BYTES_PER_CALLER, DownloadSelections
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
 
-LARGE = ["/" + "x" * (MAX_OWN * 9 // 10)]
+LARGE = ["/" + "x" * (MAX_BYTES_PER_CALLER * 9 // 10)]
 
 
 def test_archive_url_works_only_for_the_same_key_and_expires(call: Browser) -> None:
@@ -43,7 +43,7 @@ def test_large_selection_evicts_only_older_ones_of_the_same_caller() -> None:
 
 def test_selections_of_all_callers_use_bounded_memory() -> None:
     chosen = DownloadSelections()
-    for owner in range(MAX_HELD // MAX_OWN):
+    for owner in range(MAX_HELD // MAX_BYTES_PER_CALLER):
         chosen.add(bytes([owner]), LARGE, 0)
     with pytest.raises(OverloadedError):
         chosen.add(b"late", LARGE, 0)
