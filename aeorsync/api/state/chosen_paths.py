@@ -13,7 +13,7 @@ from aeorsync.wire.limits import MIB
 LIFETIME_S: Final = 5 * 60
 MAX_BYTES_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
-MAX_HELD: Final = 64 * MIB
+MAX_TOTAL_BYTES: Final = 64 * MIB
 _COST: Final = 4096  # overhead of a selection, in bytes
 _SIZE: Final = 16  # random bytes
 
@@ -35,7 +35,7 @@ class DownloadSelections:
             free_bytes -= sizes[key]
             if free_bytes < 0:
                 del self._kept[key], sizes[key]
-        if sum(sizes.values()) + len(joined) > MAX_HELD:
+        if sum(sizes.values()) + len(joined) > MAX_TOTAL_BYTES:
             raise OverloadedError("too many large downloads begin just now; try again in a moment")
         name = randomness.token_hex(_SIZE)
         self._kept[owner, name] = joined, now + LIFETIME_S

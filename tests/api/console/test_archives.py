@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.state.chosen_paths import LIFETIME_S, MAX_HELD, MAX_BYTES_PER_CALLER, DownloadSelections
+from aeorsync.api.state.chosen_paths import LIFETIME_S, MAX_TOTAL_BYTES, MAX_BYTES_PER_CALLER, DownloadSelections
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many
@@ -43,7 +43,7 @@ def test_large_selection_evicts_only_older_ones_of_the_same_caller() -> None:
 
 def test_selections_of_all_callers_use_bounded_memory() -> None:
     chosen = DownloadSelections()
-    for owner in range(MAX_HELD // MAX_BYTES_PER_CALLER):
+    for owner in range(MAX_TOTAL_BYTES // MAX_BYTES_PER_CALLER):
         chosen.add(bytes([owner]), LARGE, 0)
     with pytest.raises(OverloadedError):
         chosen.add(b"late", LARGE, 0)
