@@ -14,7 +14,7 @@ LIFETIME_S: Final = 5 * 60
 MAX_BYTES_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
 MAX_TOTAL_BYTES: Final = 64 * MIB
-_COST: Final = 4096  # overhead of a selection, in bytes
+_SELECTION_OVERHEAD: Final = 4096  # overhead of a selection, in bytes
 _SIZE: Final = 16  # random bytes
 
 
@@ -29,8 +29,8 @@ class DownloadSelections:
         """Store a selection of paths and return its name. ``now`` is in monotonic seconds."""
         joined = "\0".join(paths).encode()
         self._kept = {key: one for key, one in self._kept.items() if now < one[1]}
-        sizes = {key: len(one[0]) + _COST for key, one in self._kept.items()}
-        free_bytes = MAX_BYTES_PER_CALLER - len(joined) - _COST
+        sizes = {key: len(one[0]) + _SELECTION_OVERHEAD for key, one in self._kept.items()}
+        free_bytes = MAX_BYTES_PER_CALLER - len(joined) - _SELECTION_OVERHEAD
         for key in reversed([key for key in sizes if key[0] == owner]):
             free_bytes -= sizes[key]
             if free_bytes < 0:
