@@ -15,7 +15,7 @@ MAX_BYTES_PER_CALLER: Final = 16 * MIB
 """Maximum size of one caller's selections in bytes. A new selection evicts the oldest ones."""
 MAX_TOTAL_BYTES: Final = 64 * MIB
 _SELECTION_OVERHEAD: Final = 4096  # overhead of a selection, in bytes
-_SIZE: Final = 16  # random bytes
+_NAME_BYTES: Final = 16  # random bytes
 
 
 class DownloadSelections:
@@ -37,7 +37,7 @@ class DownloadSelections:
                 del self._kept[key], sizes[key]
         if sum(sizes.values()) + len(joined) > MAX_TOTAL_BYTES:
             raise OverloadedError("too many large downloads begin just now; try again in a moment")
-        name = randomness.token_hex(_SIZE)
+        name = randomness.token_hex(_NAME_BYTES)
         self._kept[owner, name] = joined, now + LIFETIME_S
         return name
 
