@@ -30,7 +30,7 @@ from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import FORKS
 from aeorsync.storage.tree.views import View, is_system_key
 
-MAX_RULES: Final = 32
+MAX_CACHED_RULE_SETS: Final = 32
 """Maximum number of rule sets whose readable chunks are cached."""
 _WALKS: Final = 2
 _FORKS_KEY = to_key(FORKS)
@@ -112,7 +112,7 @@ class ChunkAccess:
         if known is None:
             known = _Rules(ReadableChunks(self._repository, access, self._wall))
         self._rules[digest] = known
-        if len(self._rules) > MAX_RULES:
+        if len(self._rules) > MAX_CACHED_RULE_SETS:
             # A request that is using these rules keeps them until it ends.
             del self._rules[next(iter(self._rules))]
         return known
