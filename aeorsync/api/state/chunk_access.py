@@ -32,7 +32,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_CACHED_RULE_SETS: Final = 32
 """Maximum number of rule sets whose readable chunks are cached."""
-_WALKS: Final = 2
+_MAX_CONCURRENT_WALKS: Final = 2
 _FORKS_KEY = to_key(FORKS)
 
 
@@ -52,7 +52,7 @@ class ChunkAccess:
         self._wall = wall
         self._uploaded = UploadedChunks(repository.store, wall)
         self._rules: dict[bytes, _Rules] = {}
-        self._walks = asyncio.Semaphore(_WALKS)
+        self._walks = asyncio.Semaphore(_MAX_CONCURRENT_WALKS)
         self._hidden: frozenset[bytes] | None = None
         self._generation = 0
         repository.follow(self._invalidate, SYSTEM)
