@@ -37,7 +37,7 @@ _FORKS_KEY = to_key(FORKS)
 
 
 @dataclass(slots=True)
-class _Rules:
+class _RuleSetCache:
     """The readable chunks of callers with the same rules, and the lock for its tree walks."""
 
     readable: ReadableChunks
@@ -51,7 +51,7 @@ class ChunkAccess:
         self._repository = repository
         self._wall = wall
         self._uploaded = UploadedChunks(repository.store, wall)
-        self._rules: dict[bytes, _Rules] = {}
+        self._rules: dict[bytes, _RuleSetCache] = {}
         self._walks = asyncio.Semaphore(_MAX_CONCURRENT_WALKS)
         self._hidden: frozenset[bytes] | None = None
         self._generation = 0
@@ -106,11 +106,11 @@ class ChunkAccess:
         async with known.turn, self._walks:
             yield known.readable
 
-    def _cache_for(self, access: Access) -> _Rules:
+    def _cache_for(self, access: Access) -> _RuleSetCache:
         digest = access.digest
         known = self._rules.pop(digest, None)
         if known is None:
-            known = _Rules(ReadableChunks(self._repository, access, self._wall))
+            known = _RuleSetCache(ReadableChunks(self._repository, access, self._wall))
         self._rules[digest] = known
         if len(self._rules) > MAX_CACHED_RULE_SETS:
             # A request that is using these rules keeps them until it ends.
