@@ -128,7 +128,7 @@ def _find_file(
     wanted = identity.hex()
     with repository.view() as view:
         for bound in access.bounds(Op.READ):
-            for key, data in chain(_at(view, bound), view.walk(TreePath(bound))):
+            for key, data in chain(_live_entry_at(view, bound), view.walk(TreePath(bound))):
                 path = from_key(key)
                 if not access.may(path, Op.READ):
                     continue
@@ -140,7 +140,7 @@ def _find_file(
     return None
 
 
-def _at(view: View, path: str) -> Iterator[tuple[bytes, bytes]]:
+def _live_entry_at(view: View, path: str) -> Iterator[tuple[bytes, bytes]]:
     key = to_key(TreePath(path))
     data = view.live_data(key) if key and not is_system_key(key) else None
     return iter(()) if data is None else iter([(key, data)])
