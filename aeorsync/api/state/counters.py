@@ -29,7 +29,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoreSizes
 
 MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
-SIZES_S: Final = 5.0
+SIZES_CACHE_S: Final = 5.0
 _SIZES_SHARE: Final = 50.0
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "other")
 _CLASSES: Final = (2, 3, 4, 5)
@@ -103,7 +103,7 @@ class Counters:
                     count = sum(1 for _ in repository.conflicts())
                     self._sizes = replace(self._sizes, conflicts=count)
                 now = wall.monotonic()
-                self._sizes_until = now + max(SIZES_S, (now - began) * _SIZES_SHARE)
+                self._sizes_until = now + max(SIZES_CACHE_S, (now - began) * _SIZES_SHARE)
             return self._sizes
 
 

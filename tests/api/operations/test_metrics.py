@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from aeorsync import __version__
-from aeorsync.api.state.counters import SIZES_S, Counters
+from aeorsync.api.state.counters import SIZES_CACHE_S, Counters
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.cluster.peers.sync_stats import CycleTotals, SyncStats
@@ -173,7 +173,7 @@ def test_scraping_needs_the_configure_permission_on_the_root(call: Browser) -> N
         assert call.status("GET", f"{path}?token={scraper}", token="") == 200
 
 
-@pytest.mark.parametrize(("takes_ms", "good_for_s"), [(0, SIZES_S), (1000, 50)])
+@pytest.mark.parametrize(("takes_ms", "good_for_s"), [(0, SIZES_CACHE_S), (1000, 50)])
 def test_store_sizes_are_cached_longer_if_they_are_slow_to_compute(
     takes_ms: int, good_for_s: float
 ) -> None:
