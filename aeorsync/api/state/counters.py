@@ -30,7 +30,7 @@ from aeorsync.storage.store.base import StoreSizes
 
 MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 SIZES_CACHE_S: Final = 5.0
-_SIZES_SHARE: Final = 50.0
+_SIZES_CACHE_FACTOR: Final = 50.0
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "other")
 _CLASSES: Final = (2, 3, 4, 5)
 _COMMIT_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
@@ -103,7 +103,7 @@ class Counters:
                     count = sum(1 for _ in repository.conflicts())
                     self._sizes = replace(self._sizes, conflicts=count)
                 now = wall.monotonic()
-                self._sizes_until = now + max(SIZES_CACHE_S, (now - began) * _SIZES_SHARE)
+                self._sizes_until = now + max(SIZES_CACHE_S, (now - began) * _SIZES_CACHE_FACTOR)
             return self._sizes
 
 
