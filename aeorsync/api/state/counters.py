@@ -32,7 +32,7 @@ MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 SIZES_CACHE_S: Final = 5.0
 _SIZES_CACHE_FACTOR: Final = 50.0
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "other")
-_CLASSES: Final = (2, 3, 4, 5)
+_STATUS_CLASSES: Final = (2, 3, 4, 5)
 _COMMIT_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
 _REQUEST_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, 60)
 
@@ -68,7 +68,7 @@ class Counters:
         self.changes = 0  # entries that commits changed
         # Series begin at 0, because Prometheus does not see the first increase of a new series.
         # Requests answered, by method and class of status.
-        self.requests = {(method, status): 0 for method in _METHODS for status in _CLASSES}
+        self.requests = {(method, status): 0 for method in _METHODS for status in _STATUS_CLASSES}
         self.latency: dict[str, Histogram] = {}  # time until the response started, by method
         self.lock = threading.Lock()
         self._sizes: StoreSizes | None = None
