@@ -33,7 +33,7 @@ SIZES_CACHE_S: Final = 5.0
 _SIZES_CACHE_FACTOR: Final = 50.0
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "other")
 _STATUS_CLASSES: Final = (2, 3, 4, 5)
-_COMMIT_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
+_COMMIT_BUCKETS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
 _REQUEST_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, 60)
 
 
@@ -64,7 +64,7 @@ class Counters:
     """The counters of one node. Updates are cheap and thread-safe."""
 
     def __init__(self) -> None:
-        self.commits = Histogram(_COMMIT_S)  # durations of commits, until they were durable
+        self.commits = Histogram(_COMMIT_BUCKETS_S)  # durations of commits, until they were durable
         self.changes = 0  # entries that commits changed
         # Series begin at 0, because Prometheus does not see the first increase of a new series.
         # Requests answered, by method and class of status.
