@@ -34,7 +34,7 @@ _SIZES_CACHE_FACTOR: Final = 50.0
 _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "other")
 _STATUS_CLASSES: Final = (2, 3, 4, 5)
 _COMMIT_BUCKETS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
-_REQUEST_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, 60)
+_REQUEST_BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, 60)
 
 
 class Histogram:
@@ -89,7 +89,7 @@ class Counters:
             self.requests[key] = self.requests.get(key, 0) + 1
             histogram = self.latency.get(word)
             if histogram is None:
-                histogram = self.latency[word] = Histogram(_REQUEST_S)
+                histogram = self.latency[word] = Histogram(_REQUEST_BUCKETS_S)
             histogram.note(seconds)
 
     def store_sizes(self, repository: Repository, wall: WallClock) -> StoreSizes:
