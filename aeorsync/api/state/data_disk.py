@@ -5,7 +5,7 @@ import shutil
 from pathlib import Path
 from typing import Literal
 
-DEGRADED = 0.90
+DEGRADED_USAGE = 0.90
 UNHEALTHY = 0.98
 
 Status = Literal["healthy", "degraded", "unhealthy"]
@@ -15,7 +15,7 @@ def disk_status(used: float) -> Status:
     """Return the status of a disk, given its used fraction from 0 to 1."""
     if used > UNHEALTHY:
         return "unhealthy"
-    return "degraded" if used > DEGRADED else "healthy"
+    return "degraded" if used > DEGRADED_USAGE else "healthy"
 
 
 def is_accessible(folder: Path) -> bool:
