@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import Literal
 
 DEGRADED_USAGE = 0.90
-UNHEALTHY = 0.98
+UNHEALTHY_USAGE = 0.98
 
 Status = Literal["healthy", "degraded", "unhealthy"]
 
 
 def disk_status(used: float) -> Status:
     """Return the status of a disk, given its used fraction from 0 to 1."""
-    if used > UNHEALTHY:
+    if used > UNHEALTHY_USAGE:
         return "unhealthy"
     return "degraded" if used > DEGRADED_USAGE else "healthy"
 
