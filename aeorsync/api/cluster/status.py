@@ -4,7 +4,7 @@ import msgspec
 
 from aeorsync import __version__
 from aeorsync.api.cluster.peers import peer_states
-from aeorsync.api.state.data_disk import disk_use, disk_warning
+from aeorsync.api.state.data_disk import disk_used_fraction, disk_warning
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.peers.records import PeerState
@@ -100,7 +100,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             exposed_keys=node.files.exposed_keys.found,
             held_back=node.repository.store.held_back,
             lost_packs=_not_ready_message(member.keeper.moves) if has_lost else None,
-            full_disk=disk_warning(await bridge.run(disk_use, node.folder)),
+            full_disk=disk_warning(await bridge.run(disk_used_fraction, node.folder)),
             old_versions=await bridge.run(eviction.describe, node.repository, node.wall.now_ms()),
         )
     )

@@ -1,7 +1,7 @@
 """`GET /system/health` and others: report the state of the node to load balancers and people."""
 
 from aeorsync import __version__
-from aeorsync.api.state.data_disk import disk_status, disk_use, is_accessible
+from aeorsync.api.state.data_disk import disk_status, disk_used_fraction, is_accessible
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import HealthReply, ReadyReply
 from aeorsync.errors import UnavailableError
@@ -16,7 +16,7 @@ async def health(call: Call) -> Json[HealthReply]:
     """Get the node's health, based on its disk, exposed keys and cluster membership."""
     if call.node.member.shut_out.reason is not None:
         return json_response(HealthReply("unhealthy", __version__))
-    status = disk_status(await bridge.run(disk_use, call.node.folder))
+    status = disk_status(await bridge.run(disk_used_fraction, call.node.folder))
     if status == "healthy" and any(key.is_valid for key in call.node.files.exposed_keys.found):
         status = "degraded"  # only root sees the details, in GET /sync/status
     return json_response(HealthReply(status, __version__))

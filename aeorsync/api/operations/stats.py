@@ -14,7 +14,7 @@ import msgspec
 from aeorsync import __version__
 from aeorsync.api.operations.jobs import verify_and_repair
 from aeorsync.api.request import permissions
-from aeorsync.api.state.data_disk import disk_status, disk_use
+from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import TaskControl
 from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
@@ -204,7 +204,7 @@ async def collect_stats(node: Node) -> StatsReply:
                 waiting=repository.waiting,
             ),
             health=HealthFacts(
-                status=disk_status(disk_use(node.folder)),
+                status=disk_status(disk_used_fraction(node.folder)),
                 in_step=verdict.is_healthy,
                 unhealthy_peers=len(verdict.unhealthy),
                 laggy_peers=len(verdict.laggy),

@@ -27,7 +27,7 @@ def is_accessible(folder: Path) -> bool:
     return True
 
 
-def disk_use(folder: Path | None) -> float:
+def disk_used_fraction(folder: Path | None) -> float:
     """Return the used fraction of a folder's disk, as unprivileged users see it.
 
     A read-only disk counts as full, because Linux remounts a failing disk read-only.

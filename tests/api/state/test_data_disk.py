@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.api.cluster import status
-from aeorsync.api.state.data_disk import disk_status, disk_use
+from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
 from tests.api.conftest import Browser
 from tests.support.mounts import mounted
 
@@ -15,14 +15,14 @@ def test_health_depends_on_the_used_share_of_the_disk(tmp_path: Path) -> None:
     assert disk_status(0.0) == disk_status(0.90) == "healthy"
     assert disk_status(0.901) == disk_status(0.98) == "degraded"
     assert disk_status(0.981) == disk_status(1.0) == "unhealthy"
-    assert disk_use(None) == 0 <= disk_use(tmp_path) <= 1
+    assert disk_used_fraction(None) == 0 <= disk_used_fraction(tmp_path) <= 1
 
 
 def test_read_only_disk_is_unhealthy(tmp_path: Path) -> None:
     with mounted(tmp_path):
-        assert disk_status(disk_use(tmp_path)) == "healthy"
+        assert disk_status(disk_used_fraction(tmp_path)) == "healthy"
         subprocess.run(["mount", "-o", "remount,ro", tmp_path], check=True)
-        assert disk_status(disk_use(tmp_path)) == "unhealthy"
+        assert disk_status(disk_used_fraction(tmp_path)) == "unhealthy"
 
 
 @pytest.mark.parametrize(
@@ -31,6 +31,6 @@ def test_read_only_disk_is_unhealthy(tmp_path: Path) -> None:
 def test_the_status_says_when_the_disk_is_nearly_full(
     call: Browser, monkeypatch: pytest.MonkeyPatch, used: float, words: str | None
 ) -> None:
-    monkeypatch.setattr(status, "disk_use", lambda _: used)
+    monkeypatch.setattr(status, "disk_used_fraction", lambda _: used)
     told = call.json("GET", "/sync/status")["full_disk"]
     assert told == (words and f"the data folder's disk {words}; see docs/troubles.md")
