@@ -33,7 +33,7 @@ from aeorsync.api.request.paging import AFTER, Paging, key_of, limit_rows, page_
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.chunk_access import identity_of
-from aeorsync.api.state.files import MAX_SORTED
+from aeorsync.api.state.files import MAX_SORTED_KEYS_BYTES
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Parameter, json_response
 from aeorsync.api.web.replies import Item, Listing
@@ -564,7 +564,7 @@ class _SortKeys:
 
     def _take(self) -> None:
         if self.order.stop is not None and not self._is_part:
-            self._is_part = self._taken >= MAX_SORTED or not self.share.try_reserve(MIB)
+            self._is_part = self._taken >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
             if not self._is_part:
                 self._taken += MIB
                 return

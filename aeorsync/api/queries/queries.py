@@ -26,7 +26,7 @@ from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import ROWS, Paging, key_of, limit_rows, page_response
 from aeorsync.api.state.caller_limits import MemoryReservation
-from aeorsync.api.state.files import MAX_SORTED
+from aeorsync.api.state.files import MAX_SORTED_KEYS_BYTES
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     FORK,
@@ -237,7 +237,7 @@ def _sorted_keys(
         size += len(sort_key) + _KEY_COST
         if size <= taken:
             continue
-        if taken >= MAX_SORTED and len(keys) > 2 * page.limit + 4:
+        if taken >= MAX_SORTED_KEYS_BYTES and len(keys) > 2 * page.limit + 4:
             keys.sort()
             keys = page.next_half(keys)
             first, last = keys[0], keys[-1]

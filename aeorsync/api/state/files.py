@@ -28,7 +28,7 @@ from aeorsync.wire.limits import MIB
 _monotonic: Final = SystemClock().monotonic
 
 
-MAX_SORTED: Final = 32 * MIB
+MAX_SORTED_KEYS_BYTES: Final = 32 * MIB
 """Maximum size in bytes of the cached keys of all folders: about 400 000 names."""
 
 
@@ -130,7 +130,7 @@ class SortedFolders:
         with self._lock:
             self._cache[cache_key] = keys, size
             self._used.add(cache_key)
-            while sum(size for _, size in self._cache.values()) > MAX_SORTED:
+            while sum(size for _, size in self._cache.values()) > MAX_SORTED_KEYS_BYTES:
                 del self._cache[next(iter(self._cache))]
 
     def evict_unused(self) -> None:

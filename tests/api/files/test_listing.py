@@ -249,7 +249,7 @@ def test_long_listing_matches_a_short_listing(
         monkeypatch.setattr(listing, name, small)
     assert answers() == short
     monkeypatch.setattr(many.here.node.files.sorted_folders, "get", lambda _: None)
-    monkeypatch.setattr(listing, "MAX_SORTED", 0)
+    monkeypatch.setattr(listing, "MAX_SORTED_KEYS_BYTES", 0)
     assert answers() == short
 
 

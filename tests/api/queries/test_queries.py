@@ -68,11 +68,11 @@ def test_created_at_and_updated_at_filters_match_the_reported_values(call: Brows
         ]
 
 
-@pytest.mark.parametrize("held", [0, queries.MAX_SORTED])
+@pytest.mark.parametrize("held", [0, queries.MAX_SORTED_KEYS_BYTES])
 def test_pages_of_any_order_have_everything_once(
     call: Browser, monkeypatch: pytest.MonkeyPatch, held: int
 ) -> None:
-    monkeypatch.setattr(queries, "MAX_SORTED", held)
+    monkeypatch.setattr(queries, "MAX_SORTED_KEYS_BYTES", held)
     fill(call, FILES)
     for sort, order in product(
         ("name", "size", "mtime", "created_at", "updated_at"), ("asc", "desc")
@@ -107,7 +107,7 @@ def test_the_next_page_needs_no_second_walk(call: Browser) -> None:
 def test_one_walk_serves_many_pages_even_beyond_the_sort_cache(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(queries, "MAX_SORTED", 0)
+    monkeypatch.setattr(queries, "MAX_SORTED_KEYS_BYTES", 0)
     fill(call, {f"/{number}": number * 7 % 24 for number in range(24)})
     for order in ("asc", "desc"):
         with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
