@@ -32,7 +32,7 @@ from aeorsync.api.console.links import first_link
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports
 from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.counters import Counters
-from aeorsync.api.state.files import Files
+from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.node import Node, Sharing
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
@@ -258,7 +258,7 @@ async def _start(
         tree=data.repository,
         member=member,
         accounts=data.accounts,
-        files=Files(data.repository, data.accounts, data.key, wall),
+        files=FileServices(data.repository, data.accounts, data.key, wall),
         signing_key=data.key,
         seal_secret=seal_secret,
         bus=bus,

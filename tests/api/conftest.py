@@ -32,7 +32,7 @@ from starlette.types import Message
 from aeorsync.api.app import App
 from aeorsync.api.console.pages import Pages
 from aeorsync.api.state.caretaker import LeaderTracker
-from aeorsync.api.state.files import Files
+from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.router import Router
 from aeorsync.api.web.startup_gate import StartupGate
@@ -272,7 +272,7 @@ async def running(
         tree=repository,
         member=cast("Member", member),
         accounts=accounts,
-        files=Files(repository, accounts, KEY, clock),
+        files=FileServices(repository, accounts, KEY, clock),
         signing_key=KEY,
         seal_secret=blake3(KEY.seed, derive_key_context="test seal").digest(),
         bus=bus,

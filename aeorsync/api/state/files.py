@@ -32,7 +32,7 @@ MAX_SORTED_KEYS_BYTES: Final = 32 * MIB
 """Maximum size in bytes of the cached keys of all folders: about 400 000 names."""
 
 
-class Files:
+class FileServices:
     """The file helpers of a node, shared by all revisions of its tree."""
 
     def __init__(

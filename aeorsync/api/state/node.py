@@ -15,7 +15,7 @@ from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.chosen_paths import DownloadSelections
 from aeorsync.api.state.counters import Counters
-from aeorsync.api.state.files import Files
+from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.sign_in_links import SignInLinks
 from aeorsync.api.state.task_queue import TaskQueue
@@ -129,7 +129,7 @@ class Node:
     tree: Revision
     member: Member
     accounts: Accounts
-    files: Files
+    files: FileServices
     signing_key: SigningKey  # signs tokens; shared by the cluster
     seal_secret: bytes  # 32 bytes that authenticate ETags; derived from the signing key
     bus: Bus[Committed]  # sends each commit to event streams, in order

@@ -8,7 +8,7 @@ from typing import Any
 from blake3 import blake3
 
 from aeorsync.api.app import App
-from aeorsync.api.state.files import Files
+from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.node import Node as Answering
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.member import Member
@@ -86,7 +86,7 @@ class Live:
             defaults=LinkDefaults(detector=DETECTOR),
         )
         accounts = Accounts(node.repository)
-        files = Files(node.repository, accounts, KEY, wall)
+        files = FileServices(node.repository, accounts, KEY, wall)
         files.paging_views = PinnedViews(wall.monotonic)
         answering = Answering(
             repository=node.repository,
