@@ -19,7 +19,7 @@ import msgspec
 from aeorsync.api.accounts.keys import new_key_owner, own_keys
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
-from aeorsync.api.state.invitations import LIFE_S, Admission, Invitation, InvitationTerms
+from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
@@ -150,7 +150,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         command=_guest_command(url, made),
         path=None if terms.is_for_node else path,
         url=url,
-        expires_at=node.wall.now_ms() + LIFE_S * 1000,
+        expires_at=node.wall.now_ms() + LIFETIME_S * 1000,
     )
     return json_response(reply, 201, NO_STORE)
 

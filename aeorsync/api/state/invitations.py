@@ -22,7 +22,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
 from aeorsync.runtime import bridge, randomness
 
-LIFE_S: Final = 15 * 60
+LIFETIME_S: Final = 15 * 60
 TRIES: Final = 3
 """Number of wrong attempts that invalidate a code."""
 REPEAT_S: Final = 60
@@ -166,7 +166,7 @@ class Invitations:
         if len(own) >= MAX_OPEN:
             del self._by_number[own[0]]
         number = next(number for number in count(1) if number not in self._by_number)
-        invitation = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFE_S)
+        invitation = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFETIME_S)
         self._by_number[number] = invitation
         return invitation
 

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from aeorsync.api.accounts import invitations
-from aeorsync.api.state.invitations import LIFE_S, MAX_OPEN, REPEAT_S, TRIES
+from aeorsync.api.state.invitations import LIFETIME_S, MAX_OPEN, REPEAT_S, TRIES
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
@@ -124,9 +124,9 @@ def test_code_expires_after_15_minutes_or_when_its_key_is_revoked(
     revoked, made = invite(call, key, path="/notes"), invite(call, path="/notes")
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
     assert Guest(call, revoked["code"]).take().status_code == 401
-    assert abs(made["expires_at"] - call.here.node.wall.now_ms() - LIFE_S * 1000) < 1000
+    assert abs(made["expires_at"] - call.here.node.wall.now_ms() - LIFETIME_S * 1000) < 1000
     guest = Guest(call, made["code"])
-    call.here.wait(LIFE_S * 1000)
+    call.here.wait(LIFETIME_S * 1000)
     assert guest.take().status_code == 401
 
 
