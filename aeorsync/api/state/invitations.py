@@ -23,7 +23,7 @@ from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
 from aeorsync.runtime import bridge, randomness
 
 LIFETIME_S: Final = 15 * 60
-TRIES: Final = 3
+MAX_WRONG_ATTEMPTS: Final = 3
 """Number of wrong attempts that invalidate a code."""
 REPEAT_S: Final = 60
 """Seconds during which a guest's retry gets the same response, in case the first was lost."""
@@ -63,7 +63,7 @@ class Invitation:
         self.code = code
         self.terms = terms
         self.until = expires_at  # when the code expires, in monotonic seconds
-        self.attempts_left = TRIES  # remaining wrong attempts
+        self.attempts_left = MAX_WRONG_ATTEMPTS  # remaining wrong attempts
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
         self._failed_exchanges: dict[str, int] = {}  # remaining attempts after each wrong exchange

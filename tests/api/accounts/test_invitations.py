@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from aeorsync.api.accounts import invitations
-from aeorsync.api.state.invitations import LIFETIME_S, MAX_OPEN, REPEAT_S, TRIES
+from aeorsync.api.state.invitations import LIFETIME_S, MAX_OPEN, REPEAT_S, MAX_WRONG_ATTEMPTS
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
@@ -109,7 +109,7 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
 
 def test_three_wrong_codes_cancel_an_invitation_and_retries_count_once(call: Browser) -> None:
     text = invite(call, path="/notes")["code"]
-    guests = (Guest(call, wrong(text)) for _ in range(TRIES))
+    guests = (Guest(call, wrong(text)) for _ in range(MAX_WRONG_ATTEMPTS))
     left = [guest.take().json()["tries_left"] for guest in guests for _ in range(2)]
     assert left == [2, 2, 1, 1, 0, 0]
     assert Guest(call, text).hello.status_code == 401
@@ -190,7 +190,7 @@ def test_folder_code_and_node_code_are_not_interchangeable(
 def test_only_the_inviter_sees_who_accepted_an_invitation(call: Browser) -> None:
     key, other = (call.here.key(("**", "crudl---")) for _ in range(2))
     guest = Guest(call, invite(call, key, path="/")["code"])
-    state = {"state": "open", "label": None, "key_id": None, "tries_left": TRIES}
+    state = {"state": "open", "label": None, "key_id": None, "tries_left": MAX_WRONG_ATTEMPTS}
     assert call.json("GET", guest.place, token=key) == state
     assert call.status("GET", guest.place, token=other) == 404
     got, told = guest.come(), call.json("GET", guest.place, token=key)
