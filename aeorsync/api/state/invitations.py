@@ -25,7 +25,7 @@ from aeorsync.runtime import bridge, randomness
 LIFETIME_S: Final = 15 * 60
 MAX_WRONG_ATTEMPTS: Final = 3
 """Number of wrong attempts that invalidate a code."""
-REPEAT_S: Final = 60
+RETRY_WINDOW_S: Final = 60
 """Seconds during which a guest's retry gets the same response, in case the first was lost."""
 MAX_OPEN: Final = 20
 """Maximum number of codes per inviting key. A new code replaces the oldest."""
@@ -131,14 +131,14 @@ class Invitation:
         """Redeem the code.
 
         ``admit`` creates the key. If that fails, the code remains usable. A retry with the same
-        ``by`` receives the same result for `REPEAT_S`.
+        ``by`` receives the same result for `RETRY_WINDOW_S`.
         """
         if self.is_open(now):
             # A disconnect does not cancel this, because the client will retry for the response.
             task = asyncio.create_task(admit())
             task.add_done_callback(self._on_redeem_done)
             self._redemption = by, task
-            self._retry_deadline = now + REPEAT_S
+            self._retry_deadline = now + RETRY_WINDOW_S
         if self._redemption is None or self._redemption[0] != by or now >= self._retry_deadline:
             raise _code_ended_error()
         return await asyncio.shield(self._redemption[1])
@@ -160,7 +160,7 @@ class Invitations:
     def make(self, terms: InvitationTerms, now: float) -> Invitation:
         """Create a code with the smallest unused number."""
         self._by_number = {
-            number: one for number, one in self._by_number.items() if now < one.until + REPEAT_S
+            number: one for number, one in self._by_number.items() if now < one.until + RETRY_WINDOW_S
         }
         own = [number for number, one in self._by_number.items() if one.terms.inviter_key_id == terms.inviter_key_id]
         if len(own) >= MAX_OPEN:

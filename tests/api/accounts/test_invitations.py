@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from aeorsync.api.accounts import invitations
-from aeorsync.api.state.invitations import LIFETIME_S, MAX_OPEN, REPEAT_S, MAX_WRONG_ATTEMPTS
+from aeorsync.api.state.invitations import LIFETIME_S, MAX_OPEN, RETRY_WINDOW_S, MAX_WRONG_ATTEMPTS
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
@@ -102,7 +102,7 @@ def test_a_code_works_once_and_the_same_request_again_gets_the_same_key(call: Br
     assert first.come()["key"] == first.come()["key"]
     for reply in (late.take(), Guest(call, text).hello):
         assert (reply.status_code, reply.json()["tries_left"]) == (401, 0)
-    call.here.wait(REPEAT_S * 1000)
+    call.here.wait(RETRY_WINDOW_S * 1000)
     assert first.take().status_code == 401
     assert [one["label"] for one in call.json("GET", "/auth/keys")] == ["laptop"]
 
