@@ -27,7 +27,7 @@ MAX_WRONG_ATTEMPTS: Final = 3
 """Number of wrong attempts that invalidate a code."""
 RETRY_WINDOW_S: Final = 60
 """Seconds during which a guest's retry gets the same response, in case the first was lost."""
-MAX_OPEN: Final = 20
+MAX_CODES_PER_KEY: Final = 20
 """Maximum number of codes per inviting key. A new code replaces the oldest."""
 _MAX_EXCHANGES: Final = 16
 
@@ -163,7 +163,7 @@ class Invitations:
             number: one for number, one in self._by_number.items() if now < one.until + RETRY_WINDOW_S
         }
         own = [number for number, one in self._by_number.items() if one.terms.inviter_key_id == terms.inviter_key_id]
-        if len(own) >= MAX_OPEN:
+        if len(own) >= MAX_CODES_PER_KEY:
             del self._by_number[own[0]]
         number = next(number for number in count(1) if number not in self._by_number)
         invitation = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFETIME_S)

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from aeorsync.api.accounts import invitations
-from aeorsync.api.state.invitations import LIFETIME_S, MAX_OPEN, RETRY_WINDOW_S, MAX_WRONG_ATTEMPTS
+from aeorsync.api.state.invitations import LIFETIME_S, MAX_CODES_PER_KEY, RETRY_WINDOW_S, MAX_WRONG_ATTEMPTS
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code
@@ -234,7 +234,7 @@ def test_too_many_exchanges_for_one_code_evict_the_oldest(call: Browser) -> None
 
 def test_too_many_codes_of_one_key_evict_only_its_own_oldest(call: Browser) -> None:
     key, others = call.here.make_key()[0], invite(call, path="/")["code"]
-    codes = [invite(call, key, path="/")["code"] for _ in range(MAX_OPEN + 1)]
+    codes = [invite(call, key, path="/")["code"] for _ in range(MAX_CODES_PER_KEY + 1)]
     assert [text.partition("-")[0] for text in (others, codes[0], codes[-1])] == ["1", "2", "2"]
     assert Guest(call, others).come()["label"] == "laptop"
 
