@@ -18,7 +18,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.public_links import LinkUse
 
-_EVERY_S: Final = 1.0
+_FLUSH_INTERVAL_S: Final = 1.0
 _log = get_logger(__name__)
 
 Note = Callable[[KeyRecord, LinkUse], "Future[None]"]
@@ -45,10 +45,10 @@ class LinkTally:
             now: Monotonic seconds.
             write: Stores the counts.
         """
-        if now - self._written.get(key.key_id, -_EVERY_S) < _EVERY_S:
+        if now - self._written.get(key.key_id, -_FLUSH_INTERVAL_S) < _FLUSH_INTERVAL_S:
             self._buffer(key, use)
             return False
-        self._written = {name: at for name, at in self._written.items() if now - at < _EVERY_S}
+        self._written = {name: at for name, at in self._written.items() if now - at < _FLUSH_INTERVAL_S}
         self._written[key.key_id] = now
         _, before = self._buffered.pop(key.key_id, (key, LinkUse()))
         await self._write(key, before + use, write)
@@ -58,7 +58,7 @@ class LinkTally:
         """Write buffered uses a second after they occur, until cancelled."""
         while True:
             await self._has_buffered.wait()
-            await asyncio.sleep(_EVERY_S)
+            await asyncio.sleep(_FLUSH_INTERVAL_S)
             await self.flush(write)
 
     async def flush(self, write: Note) -> None:
