@@ -21,7 +21,7 @@ from aeorsync.storage.records.public_links import LinkUse
 _FLUSH_INTERVAL_S: Final = 1.0
 _log = get_logger(__name__)
 
-Note = Callable[[KeyRecord, LinkUse], "Future[None]"]
+UsageWriter = Callable[[KeyRecord, LinkUse], "Future[None]"]
 """Stores the usage counts of a link in a commit."""
 
 
@@ -36,7 +36,7 @@ class LinkTally:
         self._is_failing = False
         self.unfinished_uploads = UnfinishedUploads()
 
-    async def count(self, key: KeyRecord, use: LinkUse, now: float, write: Note) -> bool:
+    async def count(self, key: KeyRecord, use: LinkUse, now: float, write: UsageWriter) -> bool:
         """Count a use of a link. Return whether it is the link's first use in this second.
 
         Args:
@@ -54,21 +54,21 @@ class LinkTally:
         await self._write(key, before + use, write)
         return True
 
-    async def flush_periodically(self, write: Note) -> None:
+    async def flush_periodically(self, write: UsageWriter) -> None:
         """Write buffered uses a second after they occur, until cancelled."""
         while True:
             await self._has_buffered.wait()
             await asyncio.sleep(_FLUSH_INTERVAL_S)
             await self.flush(write)
 
-    async def flush(self, write: Note) -> None:
+    async def flush(self, write: UsageWriter) -> None:
         """Write all buffered uses."""
         self._has_buffered.clear()
         for key_id in list(self._buffered):
             if due := self._buffered.pop(key_id, None):
                 await self._write(*due, write)
 
-    async def _write(self, key: KeyRecord, use: LinkUse, write: Note) -> None:
+    async def _write(self, key: KeyRecord, use: LinkUse, write: UsageWriter) -> None:
         try:
             await bridge.await_result(write(key, use))
         except AeorError as error:  # a node that cannot write still serves its files
