@@ -25,7 +25,7 @@ from blake3 import blake3
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive
 
-from aeorsync.api.state.link_tally import LinkTally
+from aeorsync.api.state.link_tally import LinkUsageBuffer
 from aeorsync.api.state.path_index import PathIndex
 from aeorsync.core.auth.access import Access
 from aeorsync.errors import OverloadedError, RateLimitedError, TooLargeError
@@ -75,7 +75,7 @@ class Limits:
         # Requests to join by address, in a minute and in an hour.
         self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
         self.link_passwords = LinkPasswords()
-        self.link_usage = LinkTally()
+        self.link_usage = LinkUsageBuffer()
         self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
         self.walks = WalkLimit()
 

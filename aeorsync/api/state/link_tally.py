@@ -25,7 +25,7 @@ UsageWriter = Callable[[KeyRecord, LinkUse], "Future[None]"]
 """Stores the usage counts of a link in a commit."""
 
 
-class LinkTally:
+class LinkUsageBuffer:
     """The link uses that this process has not written yet. Used on a single event loop."""
 
     def __init__(self) -> None:

@@ -9,7 +9,7 @@ import pytest
 from httpx import AsyncClient
 from structlog.testing import capture_logs
 
-from aeorsync.api.state.link_tally import LinkTally
+from aeorsync.api.state.link_tally import LinkUsageBuffer
 from aeorsync.errors import FullError
 from aeorsync.storage.records.public_links import LinkUse, PublicLinks
 from tests.api.asking import later, put
@@ -131,7 +131,7 @@ def test_a_node_that_cannot_write_gives_downloads_and_counts_them_later(
 
 
 def test_failed_count_writes_are_logged_once_until_a_write_succeeds() -> None:
-    tally, key = LinkTally(), mock.Mock(key_id=UUID(int=1))
+    tally, key = LinkUsageBuffer(), mock.Mock(key_id=UUID(int=1))
     written: Future[None] = Future()
     written.set_result(None)
     full = mock.Mock(side_effect=FullError("the disk is full"))
