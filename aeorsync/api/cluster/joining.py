@@ -1,7 +1,7 @@
 """``POST /sync/joining``: makes this running node join another cluster."""
 
 from aeorsync.api.request import permissions
-from aeorsync.api.state.node import Joins
+from aeorsync.api.state.node import ClusterJoiner
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.errors import (
     ConflictError,
@@ -19,7 +19,7 @@ async def join_another(call: Call) -> Json[JoiningReply]:
     return json_response(await joiner_of(call).join(request))
 
 
-def joiner_of(call: Call) -> Joins:
+def joiner_of(call: Call) -> ClusterJoiner:
     """Return the service that joins clusters, after checking that the caller is no peer."""
     permissions.require_person(call, "cannot make a node join")
     if call.node.joiner is None:

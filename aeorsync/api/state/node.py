@@ -77,7 +77,7 @@ class Caller:
         return self.user == ROOT and self.access.is_everything
 
 
-class Joins(Protocol):
+class ClusterJoiner(Protocol):
     """Joins another cluster; see `server.joining`."""
 
     async def join(self, request: JoiningRequest, *, is_host: bool = False) -> JoiningReply:
@@ -161,7 +161,7 @@ class Node:
     # Returns a name or address at which other machines in the network reach this one.
     find_lan_host: Callable[[], Awaitable[str]] = own_name
     # Joins another cluster; None where no server runs that could restart.
-    joiner: Joins | None = None
+    joiner: ClusterJoiner | None = None
     # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeers | None = None
     search: Search | None = None  # the search index; None if search is disabled
