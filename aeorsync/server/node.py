@@ -33,7 +33,7 @@ from aeorsync.api.snapshots.import_export import remove_unfinished_imports
 from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import FileServices
-from aeorsync.api.state.node import Node, Sharing
+from aeorsync.api.state.node import Node, PublicLinkSettings
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.cluster.member import Member
@@ -279,7 +279,7 @@ async def _start(
         leader=LeaderTracker(data.repository.catch_up),
         forwarder=Forwarder(tls.trust),
         search=open_search(settings, data, bus, wall),
-        sharing=Sharing(settings.share, settings.share_url),
+        sharing=PublicLinkSettings(settings.share, settings.share_url),
     )
     supervisor = Supervisor()
     stack.push_async_callback(_stop, node, supervisor, web)

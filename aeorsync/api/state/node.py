@@ -85,7 +85,7 @@ class ClusterJoiner(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Sharing:
+class PublicLinkSettings:
     """The node's settings for public links."""
 
     is_enabled: bool = True
@@ -165,7 +165,7 @@ class Node:
     # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeers | None = None
     search: Search | None = None  # the search index; None if search is disabled
-    sharing: Sharing = field(default_factory=Sharing)
+    sharing: PublicLinkSettings = field(default_factory=PublicLinkSettings)
     # Host names by which root callers reached the node over HTTPS.
     called: set[str] = field(default_factory=set)
     leader: LeaderTracker = field(default_factory=LeaderTracker)

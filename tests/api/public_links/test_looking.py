@@ -8,7 +8,7 @@ from uuid import UUID
 
 import pytest
 
-from aeorsync.api.state.node import Sharing
+from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -241,7 +241,7 @@ def test_wrong_passwords_are_rate_limited_without_blocking_the_right_one(
 
 
 def test_links_can_be_turned_off(start: Start) -> None:
-    call = start(sharing=Sharing(is_enabled=False))
+    call = start(sharing=PublicLinkSettings(is_enabled=False))
     put(call, "/a")
     assert call.status("POST", "/auth/keys", json={"public_link": {"path": "/a"}}) == 403
 
