@@ -115,7 +115,7 @@ class PendingRequests:
         self._completions.pop(name).set_result(None)
 
 
-async def own_name() -> str:
+async def loopback_host_name() -> str:
     """Return the name by which only this machine reaches itself."""
     return "localhost"
 
@@ -159,7 +159,7 @@ class Node:
     # Base URL at which others reach the node; None when it does not know.
     address: str | None = None
     # Returns a name or address at which other machines in the network reach this one.
-    find_lan_host: Callable[[], Awaitable[str]] = own_name
+    find_lan_host: Callable[[], Awaitable[str]] = loopback_host_name
     # Joins another cluster; None where no server runs that could restart.
     joiner: ClusterJoiner | None = None
     # Peer connections discovered by SRV records. None if not configured.
