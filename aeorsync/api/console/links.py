@@ -11,7 +11,7 @@ import msgspec
 from aeorsync.api.console.pages import HOME
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.sign_in_links import LIFE_S
+from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.runtime import bridge
 
@@ -35,7 +35,7 @@ async def make_link(call: Call) -> Json[SignInLink]:
     """Create a single-use sign-in link for a browser."""
     node = call.node
     url = _address(node, base_url(call.request.scope), call.caller.key_id)
-    reply = SignInLink(url, node.wall.now_ms() + LIFE_S * 1000)
+    reply = SignInLink(url, node.wall.now_ms() + LIFETIME_S * 1000)
     return json_response(reply, 201, NO_STORE)
 
 

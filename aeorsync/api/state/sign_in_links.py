@@ -13,7 +13,7 @@ from blake3 import blake3
 
 from aeorsync.runtime import randomness
 
-LIFE_S: Final = 15 * 60
+LIFETIME_S: Final = 15 * 60
 MAX_LINKS: Final = 20
 """Maximum number of links per key. A new link replaces the oldest."""
 _SIZE: Final = 20  # random bytes
@@ -34,7 +34,7 @@ class SignInLinks:
         own = [name for name, (owner, _) in self._links.items() if owner == key_id]
         if len(own) >= MAX_LINKS:
             del self._links[own[0]]
-        self._links[_digest(code)] = key_id, now + LIFE_S
+        self._links[_digest(code)] = key_id, now + LIFETIME_S
         return code
 
     def redeem(self, code: str, now: float) -> UUID | None:

@@ -27,7 +27,7 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from aeorsync.api.state.sign_in_links import LIFE_S
+from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.cli.output.streams import discard_stdout
 from aeorsync.config.settings import Exit, is_journaled, is_loopback
 from aeorsync.errors import StartupError
@@ -147,7 +147,7 @@ def _has_link(ready: ReadyInfo) -> bool:
 
 def _sign_in_lines(ready: ReadyInfo, kept: Path | None) -> Iterator[Text]:
     if _has_link(ready):
-        text = f"Open this single-use sign-in link in a browser within {LIFE_S // 60} minutes:"
+        text = f"Open this single-use sign-in link in a browser within {LIFETIME_S // 60} minutes:"
         yield from (Text(), Text(text, "bold"), Text())
         yield from (Text(ready.console or "", "bold yellow"), Text())
     elif ready.console:

@@ -5,7 +5,7 @@ from uuid import uuid4
 import httpx
 import pytest
 
-from aeorsync.api.state.sign_in_links import LIFE_S, MAX_LINKS, SignInLinks
+from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS, SignInLinks
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.conftest import Browser
 
@@ -16,7 +16,7 @@ def make(call: Browser, key: str) -> str:
     address, _, code = reply.json()["url"].partition("#sign-in=")
     assert address == "http://nas:6830/console/"
     life_ms = reply.json()["expires_at"] - call.here.node.wall.now_ms()
-    assert life_ms == pytest.approx(LIFE_S * 1000, abs=1000)
+    assert life_ms == pytest.approx(LIFETIME_S * 1000, abs=1000)
     return str(code)
 
 
@@ -43,7 +43,7 @@ def test_link_expires_and_stops_working_when_its_key_is_revoked(call: Browser) -
     late, revoked = make(call, key), make(call, key)
     call("DELETE", f"/auth/keys/admin/{record.key_id}")
     assert use(call, revoked).status_code == 401
-    call.here.wait(LIFE_S * 1000)
+    call.here.wait(LIFETIME_S * 1000)
     assert use(call, late).status_code == 401
 
 
