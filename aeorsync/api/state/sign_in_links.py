@@ -14,7 +14,7 @@ from blake3 import blake3
 from aeorsync.runtime import randomness
 
 LIFETIME_S: Final = 15 * 60
-MAX_LINKS: Final = 20
+MAX_LINKS_PER_KEY: Final = 20
 """Maximum number of links per key. A new link replaces the oldest."""
 _SIZE: Final = 20  # random bytes
 _CONTEXT: Final = "aeorsync 2026 sign-in link digest v1"
@@ -32,7 +32,7 @@ class SignInLinks:
         code = randomness.token_hex(_SIZE)
         self._links = {name: link for name, link in self._links.items() if now < link[1]}
         own = [name for name, (owner, _) in self._links.items() if owner == key_id]
-        if len(own) >= MAX_LINKS:
+        if len(own) >= MAX_LINKS_PER_KEY:
             del self._links[own[0]]
         self._links[_digest(code)] = key_id, now + LIFETIME_S
         return code

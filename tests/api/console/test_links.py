@@ -5,7 +5,7 @@ from uuid import uuid4
 import httpx
 import pytest
 
-from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS, SignInLinks
+from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS_PER_KEY, SignInLinks
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.conftest import Browser
 
@@ -65,6 +65,6 @@ def test_too_many_links_evict_the_oldest_and_codes_are_not_stored_in_plain() -> 
     links, other, mine = SignInLinks(), uuid4(), uuid4()
     others = links.make(other, 0.0)
     assert others not in repr(links._links)
-    codes = [links.make(mine, 0.0) for _ in range(MAX_LINKS + 1)]
-    assert [links.redeem(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS
+    codes = [links.make(mine, 0.0) for _ in range(MAX_LINKS_PER_KEY + 1)]
+    assert [links.redeem(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS_PER_KEY
     assert links.redeem(others, 1.0) == other
