@@ -16,7 +16,7 @@ from aeorsync.runtime import randomness
 LIFETIME_S: Final = 15 * 60
 MAX_LINKS_PER_KEY: Final = 20
 """Maximum number of links per key. A new link replaces the oldest."""
-_SIZE: Final = 20  # random bytes
+_CODE_BYTES: Final = 20  # random bytes
 _CONTEXT: Final = "aeorsync 2026 sign-in link digest v1"
 
 
@@ -29,7 +29,7 @@ class SignInLinks:
 
     def make(self, key_id: UUID, now: float) -> str:
         """Return the code of a new link that signs in with a key; ``now`` is monotonic seconds."""
-        code = randomness.token_hex(_SIZE)
+        code = randomness.token_hex(_CODE_BYTES)
         self._links = {name: link for name, link in self._links.items() if now < link[1]}
         own = [name for name, (owner, _) in self._links.items() if owner == key_id]
         if len(own) >= MAX_LINKS_PER_KEY:
