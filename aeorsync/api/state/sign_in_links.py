@@ -17,7 +17,7 @@ LIFETIME_S: Final = 15 * 60
 MAX_LINKS_PER_KEY: Final = 20
 """Maximum number of links per key. A new link replaces the oldest."""
 _CODE_BYTES: Final = 20  # random bytes
-_CONTEXT: Final = "aeorsync 2026 sign-in link digest v1"
+_DIGEST_CONTEXT: Final = "aeorsync 2026 sign-in link digest v1"
 
 
 class SignInLinks:
@@ -44,4 +44,4 @@ class SignInLinks:
 
 
 def _digest(code: str) -> bytes:
-    return blake3(code.encode(), derive_key_context=_CONTEXT).digest()
+    return blake3(code.encode(), derive_key_context=_DIGEST_CONTEXT).digest()
