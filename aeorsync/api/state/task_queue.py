@@ -23,7 +23,7 @@ from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
 
 T = TypeVar("T")
 
-_BROKEN: Final = "something went wrong on this node; its log says what"
+_INTERNAL_ERROR_MESSAGE: Final = "something went wrong on this node; its log says what"
 _log = get_logger(__name__)
 
 
@@ -212,4 +212,4 @@ async def _outcome(run: Run, task: Task, control: TaskControl) -> dict[str, Any]
         return {"status": "failed", "error": error.message}
     except Exception as error:  # noqa: BLE001 - the next task has to run all the same
         _log.error("task failed", task=task.task_type, id=task.id, exc_info=error)
-        return {"status": "failed", "error": _BROKEN}
+        return {"status": "failed", "error": _INTERNAL_ERROR_MESSAGE}
