@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.task_queue import Run, TaskControl
+from aeorsync.api.state.task_queue import TaskRunner, TaskControl
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.errors import BadRequestError
@@ -185,7 +185,7 @@ def check_job(task_type: str, args: dict[str, Any]) -> None:
     convert_json(args, JOBS[task_type][0], "args.")
 
 
-def runner(node: Node) -> Run:
+def runner(node: Node) -> TaskRunner:
     """Return the function that runs the tasks of a node."""
 
     async def run(task: Task, control: TaskControl) -> dict[str, Any]:

@@ -74,7 +74,7 @@ class TaskControl:
         return round((self.now() - self.began) * 1000 * max(0, self.total - self.done) / self.done)
 
 
-Run = Callable[[Task, TaskControl], Awaitable[dict[str, Any]]]
+TaskRunner = Callable[[Task, TaskControl], Awaitable[dict[str, Any]]]
 StatusCallback = Callable[[Task], None]
 
 
@@ -156,7 +156,7 @@ class TaskQueue:
             control.cancel()
         return changed
 
-    async def serve(self, run: Run) -> None:
+    async def serve(self, run: TaskRunner) -> None:
         """Run the pending tasks sequentially, forever.
 
         Fails if a record cannot be written, and resumes at that point when it is called again.
@@ -173,7 +173,7 @@ class TaskQueue:
                 self._wake.clear()
                 await self._wake.wait()
 
-    async def _run_task(self, task: Task, run: Run) -> None:
+    async def _run_task(self, task: Task, run: TaskRunner) -> None:
         wall = self._store_and_clock[1]
         control = TaskControl(wall.monotonic)
         self._running = task.id, control
@@ -199,7 +199,7 @@ class TaskQueue:
         return changed
 
 
-async def _outcome(run: Run, task: Task, control: TaskControl) -> dict[str, Any]:
+async def _outcome(run: TaskRunner, task: Task, control: TaskControl) -> dict[str, Any]:
     """Run a task, and return the fields of its record that this changes.
 
     When the node stops, the task ends first. Its record still says that it is running.
