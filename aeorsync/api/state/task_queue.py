@@ -180,7 +180,7 @@ class TaskQueue:
         try:
             task = await self._update_task(task.id, status="running", started_at=wall.now_ms())
             if task.status == "running":
-                changes = await _outcome(run, task, control)
+                changes = await _run_for_outcome(run, task, control)
                 changes |= {"completed_at": wall.now_ms(), "checkpoint": control.step}
                 self._unsaved_outcome = task.id, changes
         finally:
@@ -199,7 +199,7 @@ class TaskQueue:
         return changed
 
 
-async def _outcome(run: TaskRunner, task: Task, control: TaskControl) -> dict[str, Any]:
+async def _run_for_outcome(run: TaskRunner, task: Task, control: TaskControl) -> dict[str, Any]:
     """Run a task, and return the fields of its record that this changes.
 
     When the node stops, the task ends first. Its record still says that it is running.
