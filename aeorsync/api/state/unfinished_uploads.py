@@ -21,7 +21,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
 
-SLACK: Final = 16 * MIB
+SLACK_BYTES: Final = 16 * MIB
 """Bytes beyond a link's space: each failed attempt leaves a partial block that counts again."""
 _BLOCK: Final = MIB
 _HOUR_MS: Final = 3_600_000
@@ -71,7 +71,7 @@ class UploadMeter:
     ) -> None:
         """Begin an upload; raises `TooLargeError` if the link is over its limit already."""
         self._uploads, self._link, self._wall = uploads, link, wall
-        self._limit = space + SLACK
+        self._limit = space + SLACK_BYTES
         self._hash = hasher()
         self._blocks: list[bytes] = []
         self._partial = 0  # bytes since the last whole block
