@@ -23,7 +23,7 @@ from aeorsync.wire.limits import MIB
 
 SLACK_BYTES: Final = 16 * MIB
 """Bytes beyond a link's space: each failed attempt leaves a partial block that counts again."""
-_BLOCK: Final = MIB
+_BLOCK_SIZE: Final = MIB
 _HOUR_MS: Final = 3_600_000
 
 
@@ -80,12 +80,12 @@ class UploadMeter:
     def add(self, data: bytes) -> None:
         """Count the next bytes before they are stored; raises `TooLargeError` for too many."""
         rest = memoryview(data)
-        while len(rest) >= (needed := _BLOCK - self._partial):
+        while len(rest) >= (needed := _BLOCK_SIZE - self._partial):
             self._hash.update(rest[:needed])
             name, rest = self._hash.digest(), rest[needed:]
             if not self._uploads.release(self._link, name):
-                self._check_quota(_BLOCK)
-            self._uploads.charge(self._link, name, _BLOCK, self._wall.now_ms())
+                self._check_quota(_BLOCK_SIZE)
+            self._uploads.charge(self._link, name, _BLOCK_SIZE, self._wall.now_ms())
             self._blocks.append(name)
             self._partial = 0
         self._hash.update(rest)
