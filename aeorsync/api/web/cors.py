@@ -40,7 +40,7 @@ METHODS: Final = (
     *("PROPFIND", "PROPPATCH", "MKCOL", "COPY", "MOVE", "LOCK", "UNLOCK"),
 )
 MAX_AGE_S: Final = 3600
-ANY: Final = "*"
+ANY_ORIGIN: Final = "*"
 _ALLOWED_HEADERS: Final = (
     "Authorization",
     "Content-Type",
@@ -141,7 +141,7 @@ class Cors:
         fields = [(b"vary", b"Origin")]
         for name, value in scope["headers"]:
             if name == b"origin" and self._allows(value.decode("latin-1")):
-                shown = ANY.encode() if ANY in self.origins else value
+                shown = ANY_ORIGIN.encode() if ANY_ORIGIN in self.origins else value
                 fields.append((b"access-control-allow-origin", shown))
                 fields.append(
                     (b"access-control-expose-headers", ", ".join(_EXPOSED_HEADERS).encode())
@@ -150,7 +150,7 @@ class Cors:
         return fields
 
     def _allows(self, origin: str) -> bool:
-        return ANY in self.origins or origin.lower() in self.origins
+        return ANY_ORIGIN in self.origins or origin.lower() in self.origins
 
 
 def _refusal(text: str) -> Response:
