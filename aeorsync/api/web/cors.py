@@ -97,7 +97,7 @@ _EXPOSED_HEADERS: Final = (
     "X-AeorSync-Version",
     "X-Request-Id",
 )
-_NAMES: Final = re.compile(
+_HEADER_NAME_LIST: Final = re.compile(
     r"[\w!#$%&'*+.^`|~-]{1,100}( *, *[\w!#$%&'*+.^`|~-]{1,100}){0,50}", re.ASCII
 )
 
@@ -122,7 +122,7 @@ class Cors:
         wanted = request_headers.get(b"access-control-request-headers", "").strip()
         if not self._allows(request_headers[b"origin"]):
             return _refusal("pages of this origin may not call this node")
-        if method not in METHODS or (wanted and not _NAMES.fullmatch(wanted)):
+        if method not in METHODS or (wanted and not _HEADER_NAME_LIST.fullmatch(wanted)):
             return _refusal("pages may not call this node with that method, or those headers")
         names = [name.strip() for name in wanted.split(",") if name.strip()]
         known = {name.lower() for name in _ALLOWED_HEADERS}
