@@ -101,7 +101,7 @@ _HEADER_NAME_LIST: Final = re.compile(
     r"[\w!#$%&'*+.^`|~-]{1,100}( *, *[\w!#$%&'*+.^`|~-]{1,100}){0,50}", re.ASCII
 )
 
-Fields: TypeAlias = list[tuple[bytes, bytes]]
+RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +134,7 @@ class Cors:
         }
         return Response(status_code=204, headers=fields)
 
-    def response_headers(self, scope: Scope) -> Fields:
+    def response_headers(self, scope: Scope) -> RawHeaders:
         """Return the CORS headers to add to the response to a request."""
         if not self.origins:
             return []
