@@ -121,9 +121,9 @@ class Cors:
             return None
         wanted = request_headers.get(b"access-control-request-headers", "").strip()
         if not self._allows(request_headers[b"origin"]):
-            return _refusal("pages of this origin may not call this node")
+            return _forbidden_response("pages of this origin may not call this node")
         if method not in METHODS or (wanted and not _HEADER_NAME_LIST.fullmatch(wanted)):
-            return _refusal("pages may not call this node with that method, or those headers")
+            return _forbidden_response("pages may not call this node with that method, or those headers")
         names = [name.strip() for name in wanted.split(",") if name.strip()]
         known = {name.lower() for name in _ALLOWED_HEADERS}
         sent = [*_ALLOWED_HEADERS, *(name for name in names if name.lower() not in known)]
@@ -153,7 +153,7 @@ class Cors:
         return ANY_ORIGIN in self.origins or origin.lower() in self.origins
 
 
-def _refusal(text: str) -> Response:
+def _forbidden_response(text: str) -> Response:
     return json_response(Problem(text, DeniedError.code), DeniedError.status)
 
 
