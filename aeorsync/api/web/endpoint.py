@@ -274,7 +274,7 @@ class Endpoint:
         object.__setattr__(self, "header_names", _COMMON_HEADERS | named)
 
 
-class Options(TypedDict, total=False):
+class EndpointOptions(TypedDict, total=False):
     """The keyword options of `Routes.add`; see `Endpoint`."""
 
     access: Access
@@ -307,7 +307,7 @@ class Routes(list[Endpoint]):
         *,
         summary: str = "",
         reply: object = None,
-        **options: Unpack[Options],
+        **options: Unpack[EndpointOptions],
     ) -> Callable[[HandlerT], HandlerT]:
         """Return a decorator that registers a function as the handler of an endpoint.
 
