@@ -87,7 +87,7 @@ from aeorsync.api.snapshots import (
 from aeorsync.api.state.node import Node
 from aeorsync.api.web import problems
 from aeorsync.api.web.cors import NO_CORS, Cors
-from aeorsync.api.web.endpoint import ID, READ_CONSISTENCY_PARAMETERS, Call, Endpoint
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, READ_CONSISTENCY_PARAMETERS, Call, Endpoint
 from aeorsync.api.web.idempotency import AlreadyExecutedError, IdempotentRequest
 from aeorsync.api.web.problems import MethodError, RouteError
 from aeorsync.api.web.router import Match, Router
@@ -232,7 +232,7 @@ class App:
 
 async def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
     """Return the handler's response once the requested consistency level is met."""
-    if ID in endpoint.parameters:
+    if IDEMPOTENCY_KEY in endpoint.parameters:
         return await _dispatch_write(call, endpoint, scope)
     if READ_CONSISTENCY_PARAMETERS[0] in endpoint.parameters:
         async with consistency.read_consistency(call):

@@ -29,7 +29,7 @@ from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
-    ID,
+    IDEMPOTENCY_KEY,
     Access,
     Call,
     Json,
@@ -100,7 +100,7 @@ routes = Routes()
     access=Access.USER,
     request=CommitRequest,
     errors=(ConflictError, PreconditionError, OverloadedError),
-    parameters=(FRAMES, ID),
+    parameters=(FRAMES, IDEMPOTENCY_KEY),
     sees=Revisions.CURRENT,
 )
 async def commit(call: Call) -> Json[CommitReply]:

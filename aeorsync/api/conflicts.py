@@ -25,7 +25,7 @@ from aeorsync.api.request.revision import VERSION_ID
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
-    ID,
+    IDEMPOTENCY_KEY,
     Access,
     Call,
     Json,
@@ -341,7 +341,7 @@ def _conflict_copies(copies: list[Copy]) -> list[BesideCopy]:
     access=Access.USER,
     request=PickRequest,
     errors=(ConflictError, PreconditionError),
-    parameters=(ID, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
     sees=Revisions.CURRENT,
 )
 async def pick_version(call: Call) -> Json[ResolvedReply]:
@@ -367,7 +367,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     access=Access.USER,
     request=ResolveRequest,
     errors=(ConflictError, PreconditionError),
-    parameters=(ID, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
     sees=Revisions.CURRENT,
 )
 async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
@@ -381,7 +381,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     "/sync/dismiss/{path:path}",
     access=Access.USER,
     errors=(ConflictError, PreconditionError),
-    parameters=(ID, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
     sees=Revisions.CURRENT,
 )
 async def dismiss(call: Call) -> Json[DismissedReply]:
@@ -445,7 +445,7 @@ async def _commit_decision(
     access=Access.USER,
     request=SettleRequest,
     sees=Revisions.CURRENT,
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def resolve_many(call: Call) -> Json[SettledReply]:
     """Resolve many conflicts in the same way, or undo resolutions, each independently."""

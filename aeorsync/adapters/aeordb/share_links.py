@@ -29,7 +29,7 @@ from aeorsync.api.files import changes
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
-    ID,
+    IDEMPOTENCY_KEY,
     NO_STORE,
     Access,
     Call,
@@ -110,7 +110,7 @@ class ShareLinkRevoked(msgspec.Struct, frozen=True):
     request=ShareLinkRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def make(call: Call) -> Json[ShareLink]:
     """Create a public link, using AeorDB's request format."""

@@ -44,7 +44,7 @@ from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
-    ID,
+    IDEMPOTENCY_KEY,
     NO_STORE,
     Access,
     Call,
@@ -86,7 +86,7 @@ routes = Routes()
     request=KeyRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def make_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     """Create an API key with at most the caller's permissions, or a public link."""
@@ -134,7 +134,7 @@ async def list_names(call: Call) -> Json[UserNames]:
     "/auth/keys/{key_id}",
     access=Access.USER,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID, WITH_MADE),
+    parameters=(IDEMPOTENCY_KEY, WITH_MADE),
 )
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
@@ -150,7 +150,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     access=Access.USER,
     request=KeyPatch,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def change_key(call: Call) -> Json[KeyUpdated]:
     """Rename an API key. Root may also change its rules or expiry."""
@@ -174,7 +174,7 @@ async def change_key(call: Call) -> Json[KeyUpdated]:
     request=KeyRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
     """Create an API key for a user, or a root key if no user is given."""
@@ -212,7 +212,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
     "DELETE",
     "/auth/keys/admin/{key_id}",
     errors=(NotFoundError, ConflictError),
-    parameters=(ID, WITH_MADE),
+    parameters=(IDEMPOTENCY_KEY, WITH_MADE),
 )
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
@@ -225,7 +225,7 @@ async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     "/auth/keys/admin/{key_id}",
     request=KeyPatch,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def change_any_key(call: Call) -> Json[KeyUpdated]:
     """Change the label, rules or expiry of any API key."""

@@ -17,7 +17,7 @@ from aeorsync.api.accounts.replies import (
 )
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.core.auth.api_keys import read_rules
 from aeorsync.core.auth.users import (
     UserRecord,
@@ -43,7 +43,7 @@ routes = Routes()
     request=UserRequest,
     status=201,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def make_user(call: Call) -> Json[UserReply]:
     """Create a user."""
@@ -87,7 +87,7 @@ async def show_user(call: Call) -> Json[UserReply]:
     "/system/users/{user_id}",
     request=UserPatch,
     errors=(ConflictError, NotFoundError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def change_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
@@ -101,7 +101,7 @@ async def change_user(call: Call) -> Json[UserReply]:
     )
 
 
-@routes.add("DELETE", "/system/users/{user_id}", errors=(NotFoundError,), parameters=(ID,))
+@routes.add("DELETE", "/system/users/{user_id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,))
 async def delete_user(call: Call) -> Json[UserDeleted]:
     """Delete a user, and revoke all their keys."""
     user_id = id_of(call, "user_id")

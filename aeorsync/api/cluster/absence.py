@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.errors import ConflictError
 
 routes = Routes()
@@ -36,7 +36,7 @@ class AbsenceReply(msgspec.Struct, frozen=True):
     "/sync/absence",
     request=AbsenceRequest,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def decide(call: Call) -> Json[AbsenceReply]:

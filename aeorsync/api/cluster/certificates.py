@@ -10,7 +10,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.authorities import authority_of
 from aeorsync.core.auth.serials import Serial, format_serial
@@ -81,7 +81,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     "DELETE",
     "/sync/certificates/{node_id}",
     errors=(ConflictError, NotFoundError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def revoke(call: Call) -> Json[CertificateState]:
     """Revoke a member's certificate, which excludes the member until it has a new key."""

@@ -12,7 +12,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_id, parse_id
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.acknowledgements.guarantees import PeerProgress
 from aeorsync.cluster.peers.records import PeerState
@@ -108,7 +108,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     "DELETE",
     "/sync/members/{node_id}",
     errors=(ConflictError, NotFoundError, DeniedError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def remove_member(call: Call) -> Json[MemberState]:
     """Remove a node from the cluster permanently.

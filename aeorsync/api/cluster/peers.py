@@ -16,7 +16,7 @@ from aeorsync.api.request.credentials import base_url
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, NO_STORE, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, NO_STORE, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.records import LinkRemoval, PeerState
 from aeorsync.core.addresses import parse_address, replace_host
@@ -109,7 +109,7 @@ async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerSt
     request=PeerRequest,
     status=201,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def add_peer(call: Call) -> Json[PeerState]:
@@ -127,7 +127,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
     "/sync/peers/{node_id}",
     request=PeerPatch,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def change_peer(call: Call) -> Json[PeerState]:
@@ -139,7 +139,7 @@ async def change_peer(call: Call) -> Json[PeerState]:
 
 
 @routes.add(
-    "DELETE", "/sync/peers/{node_id}", errors=(NotFoundError,), parameters=(ID,), is_local=True
+    "DELETE", "/sync/peers/{node_id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,), is_local=True
 )
 async def remove_peer(call: Call) -> Json[RemovedReply]:
     """Remove a peer connection, on both ends if the peer is reachable."""

@@ -13,7 +13,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.links.link import Link, active_nodes
 from aeorsync.cluster.placement.leaving import LeavingState
@@ -39,7 +39,7 @@ async def show_leaving(call: Call) -> Json[LeavingState]:
     return json_response(call.node.member.leaving.state)
 
 
-@routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(ID,))
+@routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(IDEMPOTENCY_KEY,))
 async def leave(call: Call) -> Json[LeavingState]:
     """Start leaving the cluster. Other nodes fetch all data that only this node has."""
     permissions.require_person(call, "cannot make a node leave")
@@ -47,7 +47,7 @@ async def leave(call: Call) -> Json[LeavingState]:
     return json_response(call.node.member.leaving.state)
 
 
-@routes.add("DELETE", "/sync/leaving", parameters=(ID,))
+@routes.add("DELETE", "/sync/leaving", parameters=(IDEMPOTENCY_KEY,))
 async def stay(call: Call) -> Json[LeavingState]:
     """Cancel leaving the cluster."""
     permissions.require_person(call, "cannot make a node stay")

@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import ID, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.durations import duration_text, parse_duration
 from aeorsync.core.policies import (
@@ -128,7 +128,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     "/sync/policies",
     request=PolicyRequest,
     errors=(ConflictError, NotFoundError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def change_policy(call: Call) -> Json[PolicyState]:
     """Set a folder's policy on all nodes."""
@@ -165,7 +165,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     "DELETE",
     "/sync/policies",
     errors=(NotFoundError,),
-    parameters=(ID, Parameter("path", {"type": "string"}, "The folder.")),
+    parameters=(IDEMPOTENCY_KEY, Parameter("path", {"type": "string"}, "The folder.")),
 )
 async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     """Remove a folder's policy, so that the policies of its parents apply."""

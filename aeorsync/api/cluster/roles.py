@@ -5,7 +5,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import bridge
 
@@ -45,7 +45,7 @@ class RoleState(msgspec.Struct, frozen=True):
     "/sync/members/{node_id}",
     request=RoleRequest,
     errors=(ConflictError, NotFoundError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def change_role(call: Call) -> Json[RoleState]:
     """Set the role of a node."""

@@ -34,7 +34,7 @@ from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.files.uploads import CHECKSUMS, UploadRequest, Written
 from aeorsync.api.request.etag_headers import Headers
-from aeorsync.api.web.endpoint import ETAG, ID, Call, Routes
+from aeorsync.api.web.endpoint import ETAG, IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import Visible
@@ -142,7 +142,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
     status=201,
     also=(204,),
     errors=(*ERRORS, TooLargeError, MediaTypeError),
-    parameters=(*CONDITIONS, IF, AGENT, _TIME, _CHECKSUM, _LENGTH, *CHECKSUMS, ID),
+    parameters=(*CONDITIONS, IF, AGENT, _TIME, _CHECKSUM, _LENGTH, *CHECKSUMS, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(ETAG,),
 )
@@ -210,7 +210,7 @@ def _read_mtime(headers: Headers) -> int | None:
     **DAV_ROUTE_OPTIONS,
     status=201,
     errors=(*ERRORS, MediaTypeError),
-    parameters=(IF, ID),
+    parameters=(IF, IDEMPOTENCY_KEY),
     takes_bytes=True,
 )
 async def make_folder(call: Call) -> Response:
@@ -248,7 +248,7 @@ def _check_mkcol(call: Call) -> TreePath:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=ERRORS,
-    parameters=(*CONDITIONS, DEPTH, IF, AGENT, ID),
+    parameters=(*CONDITIONS, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""

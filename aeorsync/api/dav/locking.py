@@ -24,7 +24,7 @@ from aeorsync.api.dav.gate import Gate, require_folder_above, run_limited
 from aeorsync.api.dav.locks import MAX_TIMEOUT_S, Lock, Locks
 from aeorsync.api.dav.properties import print_lock
 from aeorsync.api.dav.saves import Client
-from aeorsync.api.web.endpoint import ID, Call, Routes
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath
@@ -58,7 +58,7 @@ routes = Routes()
     **DAV_ROUTE_OPTIONS,
     also=(201,),
     errors=(PreconditionError, ConflictError, LockedError, TooLargeError),
-    parameters=(_TIMEOUT, DEPTH, IF, AGENT, ID),
+    parameters=(_TIMEOUT, DEPTH, IF, AGENT, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(_TOKEN,),
 )
@@ -164,7 +164,7 @@ def _refresh(call: Call, timeout_s: int) -> Lock:
     **DAV_ROUTE_OPTIONS,
     status=204,
     errors=(ConflictError,),
-    parameters=(_TOKEN, ID),
+    parameters=(_TOKEN, IDEMPOTENCY_KEY),
     is_local=True,
 )
 async def unlock(call: Call) -> Response:

@@ -33,7 +33,7 @@ from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
-from aeorsync.api.web.endpoint import ID, Call, Routes
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import Visible
 from aeorsync.core.paths import TreePath, from_key, is_inside, to_key
@@ -63,7 +63,7 @@ _PARAMETERS: Final = (
     DEPTH,
     IF,
     AGENT,
-    ID,
+    IDEMPOTENCY_KEY,
 )
 
 routes = Routes()

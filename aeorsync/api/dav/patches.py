@@ -23,7 +23,7 @@ from aeorsync.api.dav.documents import DAV, print_name, print_status
 from aeorsync.api.dav.gate import Gate, run_limited
 from aeorsync.api.dav.properties import EXECUTABLE, FOUND
 from aeorsync.api.dav.resources import NS_PER_S, format_href, parse_dav_path
-from aeorsync.api.web.endpoint import ID, Call, Routes
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, not_found_error
 from aeorsync.core.paths import TreePath
@@ -146,7 +146,7 @@ def _mkcol_changes(body: bytes) -> list[Change]:
     **DAV_ROUTE_OPTIONS,
     status=207,
     errors=(PreconditionError, LockedError),
-    parameters=(IF, AGENT, ID),
+    parameters=(IF, AGENT, IDEMPOTENCY_KEY),
     takes_bytes=True,
 )
 async def patch(call: Call) -> Response:

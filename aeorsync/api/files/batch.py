@@ -15,7 +15,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.files import changes, trash
 from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Revisions, Routes, json_response
 from aeorsync.api.web.steps import Steps
 from aeorsync.core import paths
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError
@@ -84,7 +84,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     "/files/batch",
     access=Access.USER,
     request=BatchRequest,
-    parameters=(changes.CONFIRMED_FIELD, ID),
+    parameters=(changes.CONFIRMED_FIELD, IDEMPOTENCY_KEY),
     sees=Revisions.CURRENT,
 )
 async def batch(call: Call) -> Json[BatchResults]:

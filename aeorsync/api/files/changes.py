@@ -21,7 +21,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
-    ID,
+    IDEMPOTENCY_KEY,
     Access,
     Call,
     Json,
@@ -80,7 +80,7 @@ DELETE_PARAMETERS: Final = (
     Parameter("recursive", {"type": "boolean"}, "Delete a folder with all its contents."),
     CONFIRMED_FIELD,
     *CONDITIONS,
-    ID,
+    IDEMPOTENCY_KEY,
     FORK,
 )
 """Parameters of a deletion."""
@@ -155,7 +155,7 @@ async def prepare_delete(
         MODE_FIELD,
         json_patch.PATCH,
         json_patch.DEPTH,
-        ID,
+        IDEMPOTENCY_KEY,
         FORK,
     ),
     tells=(ETAG,),
@@ -217,7 +217,7 @@ async def prepare_move(
     request=PathRequest,
     status=201,
     errors=(ConflictError,),
-    parameters=(ID, FORK),
+    parameters=(IDEMPOTENCY_KEY, FORK),
     sees=Revisions.FORKS,
 )
 async def make_folder(call: Call) -> Json[MadeReply]:
@@ -244,7 +244,7 @@ async def make_folder(call: Call) -> Json[MadeReply]:
     access=Access.USER,
     request=CopyRequest,
     errors=(ConflictError,),
-    parameters=(ID, FORK),
+    parameters=(IDEMPOTENCY_KEY, FORK),
     sees=Revisions.FORKS,
 )
 async def copy(call: Call) -> Json[CopiedReply]:

@@ -8,7 +8,7 @@ import msgspec
 
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.scope import PeerScope
 from aeorsync.core import paths
@@ -151,7 +151,7 @@ class PurgesReply(ListReply, frozen=True):
     "/system/purges",
     request=PurgeRequest,
     errors=(NotFoundError, PreconditionError, TooLargeError, UnavailableError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def purge(call: Call) -> Json[PurgedReply]:
     """Permanently remove a file or folder with its history, from all snapshots and nodes.

@@ -13,7 +13,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
-    ID,
+    IDEMPOTENCY_KEY,
     SNAPSHOT,
     Access,
     Call,
@@ -52,7 +52,7 @@ routes = Routes()
     request=LinkRequest,
     status=201,
     errors=(ConflictError, PreconditionError),
-    parameters=(ID, *CONDITIONS, FORK),
+    parameters=(IDEMPOTENCY_KEY, *CONDITIONS, FORK),
     tells=(ETAG,),
     sees=Revisions.FORKS,
 )
@@ -99,7 +99,7 @@ async def get(call: Call) -> Json[LinkReply]:
     "/links/{path:path}",
     access=Access.USER,
     errors=(PreconditionError,),
-    parameters=(ID, *CONDITIONS, FORK),
+    parameters=(IDEMPOTENCY_KEY, *CONDITIONS, FORK),
     sees=Revisions.FORKS,
 )
 async def delete(call: Call) -> Json[DeletedReply]:

@@ -24,7 +24,7 @@ from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
-    ID,
+    IDEMPOTENCY_KEY,
     Access,
     Call,
     Json,
@@ -109,7 +109,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     request=RestoreRequest,
     errors=(ConflictError,),
     sees=Revisions.CURRENT,
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def restore(call: Call) -> Json[RestoredReply]:
     """Restore the entry that was most recently deleted at a path."""

@@ -25,7 +25,7 @@ from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
-    ID,
+    IDEMPOTENCY_KEY,
     Access,
     Call,
     Json,
@@ -227,7 +227,7 @@ class UploadBody:
     status=201,
     tells=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
-    parameters=(*CONDITIONS, MTIME_FIELD, MODE_FIELD, *CHECKSUMS, ID, FORK),
+    parameters=(*CONDITIONS, MTIME_FIELD, MODE_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
     takes_bytes=True,
     sees=Revisions.FORKS,
 )

@@ -8,7 +8,7 @@ from msgspec import UNSET, UnsetType
 from aeorsync.api.operations.jobs import Cleaned, GcArgs, ReindexArgs, check_job, clean_up
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.schedule import next_ms
 from aeorsync.errors import ConflictError, NotFoundError
@@ -155,7 +155,7 @@ async def show_task(call: Call) -> Json[TaskReply]:
     "DELETE",
     "/system/tasks/{id}",
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def cancel_task(call: Call) -> Json[TaskCancelled]:
@@ -169,7 +169,7 @@ async def cancel_task(call: Call) -> Json[TaskCancelled]:
     "/system/tasks/gc",
     request=GcArgs,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def begin_gc(call: Call) -> Json[TaskBegun]:
@@ -178,7 +178,7 @@ async def begin_gc(call: Call) -> Json[TaskBegun]:
 
 
 @routes.add(
-    "POST", "/system/tasks/verify", errors=(ConflictError,), parameters=(ID,), is_local=True
+    "POST", "/system/tasks/verify", errors=(ConflictError,), parameters=(IDEMPOTENCY_KEY,), is_local=True
 )
 async def begin_verify(call: Call) -> Json[TaskBegun]:
     """Check the store for damage in the background and repair it from peers."""
@@ -190,7 +190,7 @@ async def begin_verify(call: Call) -> Json[TaskBegun]:
     "/system/tasks/reindex",
     request=ReindexArgs,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def begin_reindex(call: Call) -> Json[TaskBegun]:
@@ -198,7 +198,7 @@ async def begin_reindex(call: Call) -> Json[TaskBegun]:
     return await _submit_task(call, "reindex", await _args(call, ReindexArgs))
 
 
-@routes.add("POST", "/system/tasks/cleanup", parameters=(ID,), is_local=True)
+@routes.add("POST", "/system/tasks/cleanup", parameters=(IDEMPOTENCY_KEY,), is_local=True)
 async def clean(call: Call) -> Json[Cleaned]:
     """Remove expired snapshots, login sessions and keys.
 
@@ -221,7 +221,7 @@ async def list_items(call: Call) -> Json[CronListing]:
     request=CronRequest,
     status=201,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def add_item(call: Call) -> Json[CronReply]:
@@ -244,7 +244,7 @@ async def add_item(call: Call) -> Json[CronReply]:
     "/system/cron/{id}",
     request=CronChange,
     errors=(NotFoundError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
     is_local=True,
 )
 async def change_item(call: Call) -> Json[CronReply]:
@@ -264,7 +264,7 @@ async def change_item(call: Call) -> Json[CronReply]:
 
 
 @routes.add(
-    "DELETE", "/system/cron/{id}", errors=(NotFoundError,), parameters=(ID,), is_local=True
+    "DELETE", "/system/cron/{id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,), is_local=True
 )
 async def remove_item(call: Call) -> Json[CronRemoved]:
     """Delete a scheduled task."""

@@ -30,7 +30,7 @@ from aeorsync.api.public_links.visits import (
 )
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core import paths
 from aeorsync.core.auth.access import not_found_error
@@ -78,7 +78,7 @@ class HandedIn(msgspec.Struct, frozen=True):
     access=Access.OPEN,
     status=201,
     errors=(NotFoundError, EndedError, TooLargeError, MediaTypeError),
-    parameters=(*AUTH_HEADERS, MTIME_FIELD, *CHECKSUMS, ID),
+    parameters=(*AUTH_HEADERS, MTIME_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY),
     takes_bytes=True,
     is_watched=True,
 )

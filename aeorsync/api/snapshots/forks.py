@@ -14,7 +14,7 @@ from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.snapshots import commit_alone
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ID, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import ConflictError, NotFoundError
@@ -91,7 +91,7 @@ class AbandonedReply(msgspec.Struct, frozen=True):
     request=ForkRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def make_fork(call: Call) -> Json[ForkReply]:
     """Create a fork of the current tree or of a snapshot."""
@@ -119,7 +119,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     "POST",
     "/versions/forks/{name}/promote",
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def promote(call: Call) -> Json[PromotedReply]:
     """Apply a fork's changes to the tree, and remove the fork."""
@@ -140,7 +140,7 @@ async def promote(call: Call) -> Json[PromotedReply]:
 
 
 @routes.add(
-    "DELETE", "/versions/forks/{name}", errors=(NotFoundError, ConflictError), parameters=(ID,)
+    "DELETE", "/versions/forks/{name}", errors=(NotFoundError, ConflictError), parameters=(IDEMPOTENCY_KEY,)
 )
 async def abandon(call: Call) -> Json[AbandonedReply]:
     """Delete a fork and discard its changes."""

@@ -5,7 +5,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.web.endpoint import ID, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.runtime import bridge
 from aeorsync.storage.snapshots.retention import Lifecycle, Months, lifecycle, write_lifecycle
 
@@ -35,7 +35,7 @@ async def show(call: Call) -> Json[Lifecycle]:
     return json_response(await bridge.run(lifecycle, call.node.repository))
 
 
-@routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(ID,))
+@routes.add("PUT", "/system/lifecycle", request=LifecycleChange, parameters=(IDEMPOTENCY_KEY,))
 async def change(call: Call) -> Json[Lifecycle]:
     """Update the snapshot retention settings."""
     request = await call.body(LifecycleChange)

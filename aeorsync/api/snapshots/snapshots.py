@@ -27,7 +27,7 @@ from aeorsync.api.snapshots.restores import (
 )
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
-    ID,
+    IDEMPOTENCY_KEY,
     Access,
     Call,
     Json,
@@ -195,7 +195,7 @@ async def commit_alone(
     request=SnapshotRequest,
     status=201,
     errors=(ConflictError,),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def make_snapshot(call: Call) -> Json[SnapshotReply]:
     """Create a named snapshot of the current tree."""
@@ -227,7 +227,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     "/versions/snapshots/{id_or_name}",
     request=NameRequest,
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
     """Rename a snapshot."""
@@ -245,7 +245,7 @@ async def rename_snapshot(call: Call) -> Json[RenamedSnapshotReply]:
     "DELETE",
     "/versions/snapshots/{id_or_name}",
     errors=(NotFoundError, ConflictError),
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     """Delete a snapshot on all nodes."""
@@ -262,7 +262,7 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     request=WhichRequest,
     errors=(ConflictError,),
     sees=Revisions.CURRENT,
-    parameters=(ID,),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Restore the whole tree to a snapshot."""
@@ -291,7 +291,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     request=SourceRequest,
     errors=(ConflictError, PreconditionError),
     sees=Revisions.CURRENT,
-    parameters=(ID, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
 )
 async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply]:
     """Restore a file, or a folder with its contents, to an earlier state."""

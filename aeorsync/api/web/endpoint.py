@@ -91,7 +91,7 @@ class Call:
     node: Node
     caller: Caller
     share: MemoryReservation  # the memory reserved for the request until its response is sent
-    # The idempotency state of the request. None for an endpoint without `ID`.
+    # The idempotency state of the request. None for an endpoint without `IDEMPOTENCY_KEY`.
     idempotency: IdempotentRequest | None = None
     intent: Intent = OURS  # metadata for all changes of the request; `commit` adds the response
 
@@ -261,12 +261,12 @@ class Endpoint:
     header_names: frozenset[bytes] = field(init=False)
 
     def __post_init__(self) -> None:
-        if ID in self.parameters and not self.is_local:
+        if IDEMPOTENCY_KEY in self.parameters and not self.is_local:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
             )
             object.__setattr__(self, "tells", (*self.tells, HOLDERS))
-        elif ID not in self.parameters and self.sees is not Revisions.UNUSED:
+        elif IDEMPOTENCY_KEY not in self.parameters and self.sees is not Revisions.UNUSED:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
             )
@@ -333,7 +333,7 @@ def _response_types(returned: object) -> object:
 
 
 FORK = Parameter("fork", {"type": "string"}, "Name or id of the fork to read or write.")
-ID = Parameter(
+IDEMPOTENCY_KEY = Parameter(
     ID_HEADER,
     {"type": "string", "maxLength": 255},
     "Idempotency key, ideally a random UUID. A retry with the same key receives the original "

@@ -90,7 +90,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     others = {
         f"{row.method} {row.path}"
         for row in ENDPOINTS
-        if row.method not in {"GET", "HEAD"} and endpoint.ID not in row.parameters
+        if row.method not in {"GET", "HEAD"} and endpoint.IDEMPOTENCY_KEY not in row.parameters
     }
     reading = {"/files/fetch", "/files/download", "/versions/export", "/versions/diff", "/query"}
     logins = {"/auth/token", "/auth/refresh", "/console/session", "/console/links"}
