@@ -265,7 +265,7 @@ class Endpoint:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *WRITE_CONSISTENCY_PARAMETERS)
             )
-            object.__setattr__(self, "tells", (*self.tells, HOLDERS))
+            object.__setattr__(self, "tells", (*self.tells, ACKNOWLEDGED_BY_HEADER))
         elif IDEMPOTENCY_KEY not in self.parameters and self.sees is not Revisions.UNUSED:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
@@ -369,7 +369,7 @@ READ_CONSISTENCY_PARAMETERS: Final = (
     _ACK_TIMEOUT_PARAMETER,
 )
 """Parameters of each endpoint that reads the tree."""
-HOLDERS: Final = Parameter(
+ACKNOWLEDGED_BY_HEADER: Final = Parameter(
     ACKNOWLEDGED_BY,
     {"type": "string"},
     "Ids of the nodes that have stored the change, if acknowledgment was requested.",
