@@ -38,7 +38,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.api.web.idempotency import find_stored_response, response_of
+from aeorsync.api.web.idempotency import find_stored_response, to_http_response
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core import modes, paths
@@ -147,7 +147,7 @@ async def committed(call: Call) -> Json[CommitReply] | Response:
         stored, _ = await query_peers_for_response(node.member.dial_active_peers(), owner, name)
     if stored is None:
         raise NotFoundError("no commit of that name is remembered")
-    return response_of(stored)
+    return to_http_response(stored)
 
 
 @routes.add(
@@ -166,7 +166,7 @@ async def committed_here(call: Call) -> Json[CommitReply] | Response:
         stored = await _await_stored_response(call.node, bytes.fromhex(owner), name)
     if stored is None:
         raise NotFoundError("no commit of that name is remembered here")
-    response = response_of(stored)
+    response = to_http_response(stored)
     response.headers[SAID_HEADER] = stored.said.hex()
     return response
 

@@ -115,7 +115,7 @@ class IdempotentRequest:
                 f"the {ID_HEADER} of this request was already used for a different request; "
                 "nothing was changed: use a new key for each request"
             )
-        raise AlreadyExecutedError(response_of(first), address)
+        raise AlreadyExecutedError(to_http_response(first), address)
 
     async def may_have_run(self) -> bool:
         """Return whether the request may already have been executed."""
@@ -185,7 +185,7 @@ def find_stored_response(node: Node, key: ResponseKey) -> Answer | None:
     return None if record is None else key.open(record, node.wall.now_ms())
 
 
-def response_of(stored: Answer) -> Response:
+def to_http_response(stored: Answer) -> Response:
     """Convert a stored response to an HTTP response."""
     return Response(stored.body, stored.status, stored.fields)
 
