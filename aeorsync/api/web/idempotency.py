@@ -68,7 +68,7 @@ class IdempotentRequest:
         self._hasher = blake3(scope["method"].encode())
         header_value = fields.get(ID_HEADER.lower().encode())
         if header_value is not None:
-            self.set_key(_read_id(header_value))
+            self.set_key(_read_idempotency_key(header_value))
             digested = {"Content-Type", *header_names} - _WAIT_HEADERS
             names = sorted(name.lower().encode() for name in digested)
             headers = [(name, fields[name]) for name in names if name in fields]
@@ -190,7 +190,7 @@ def to_http_response(stored: Answer) -> Response:
     return Response(stored.body, stored.status, stored.fields)
 
 
-def _read_id(header_value: bytes) -> str:
+def _read_idempotency_key(header_value: bytes) -> str:
     """Return the idempotency key in a header. The IETF draft allows it to be quoted."""
     text = header_value.decode("latin-1").strip()
     if len(text) > 1 and text[0] == text[-1] == '"':
