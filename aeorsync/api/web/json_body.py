@@ -47,7 +47,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     try:
         found = msgspec.json.decode(data, type=shape)
     except msgspec.ValidationError as error:
-        return _convert_again(_load(data), shape, error, is_lenient=is_lenient)
+        return _handle_validation_error(_load(data), shape, error, is_lenient=is_lenient)
     except UNREADABLE as error:
         raise _not_json(data, error) from error
     if len(data) <= MAX_HANDWRITTEN_SIZE:
@@ -60,10 +60,10 @@ def convert_json(value: object, shape: type[T], prefix: str = "", *, is_lenient:
     try:
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:
-        return _convert_again(value, shape, error, prefix, is_lenient=is_lenient)
+        return _handle_validation_error(value, shape, error, prefix, is_lenient=is_lenient)
 
 
-def _convert_again(
+def _handle_validation_error(
     value: object,
     shape: type[T],
     error: msgspec.ValidationError,
