@@ -49,7 +49,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     except msgspec.ValidationError as error:
         return _handle_validation_error(_load(data), shape, error, is_lenient=is_lenient)
     except UNREADABLE as error:
-        raise _not_json(data, error) from error
+        raise _not_json_error(data, error) from error
     if len(data) <= MAX_HANDWRITTEN_SIZE:
         _load(data, _unique_fields)
     return found
@@ -122,7 +122,7 @@ def _load(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = No
     try:
         return json.loads(data, object_pairs_hook=pairs)
     except UNREADABLE as error:
-        raise _not_json(data, error) from error
+        raise _not_json_error(data, error) from error
 
 
 def _unique_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -135,7 +135,7 @@ def _unique_fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return fields
 
 
-def _not_json(data: bytes, error: Exception) -> BadRequestError:
+def _not_json_error(data: bytes, error: Exception) -> BadRequestError:
     try:
         decode_text(data)
     except BadRequestError as encoding_error:
