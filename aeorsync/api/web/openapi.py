@@ -36,7 +36,7 @@ from aeorsync.errors import (
 _JSON = "application/json"
 _BYTES = "application/octet-stream"
 _SEGMENT = re.compile(r"\{(\w+)(?::path)?\}")
-_MEDIA = ("Content-Type", "Accept")
+_MEDIA_TYPE_HEADERS = ("Content-Type", "Accept")
 """Headers that the document does not list as parameters, because its media types describe them."""
 _MEDIA_TYPE = re.compile(r"application/[a-z0-9.+-]+[a-z0-9]")
 _NOT_MODIFIED = 304
@@ -122,7 +122,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
         "security": [] if row.access in {Access.OPEN, Access.GUEST} else _SECURITY,
     }
     parameters = [_path_parameter(name) for name in _SEGMENT.findall(row.path)]
-    parameters += [_parameter(one) for one in row.parameters if one.name not in _MEDIA]
+    parameters += [_parameter(one) for one in row.parameters if one.name not in _MEDIA_TYPE_HEADERS]
     if parameters:
         operation["parameters"] = parameters
     content: Json = {}
