@@ -40,7 +40,7 @@ _MEDIA_TYPE_HEADERS = ("Content-Type", "Accept")
 """Headers that the document does not list as parameters, because its media types describe them."""
 _MEDIA_TYPE = re.compile(r"application/[a-z0-9.+-]+[a-z0-9]")
 _NOT_MODIFIED = 304
-_RAW: Final[dict[str, Any]] = {"schema": {"type": "string", "format": "binary"}}
+_BINARY_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "string", "format": "binary"}}
 _OBJECT: Final[dict[str, Any]] = {"schema": {"type": "object", "additionalProperties": True}}
 _ANY: Final = "*/*"
 _ERROR_HEADERS: Final = {
@@ -129,9 +129,9 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     if row.request is not None:
         content[_JSON] = {"schema": kinds[row.request]}
     elif row.takes_bytes and not _listed_media_types(row, "Content-Type"):
-        content[_BYTES] = _RAW
+        content[_BYTES] = _BINARY_CONTENT
     for kind in _listed_media_types(row, "Content-Type"):
-        content[kind] = _OBJECT if kind.endswith("+json") else _RAW
+        content[kind] = _OBJECT if kind.endswith("+json") else _BINARY_CONTENT
     if content:
         needs_body = row.request is not None and not row.may_be_empty
         operation["requestBody"] = {"required": needs_body, "content": content}
@@ -173,8 +173,8 @@ def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
         content[_JSON] = {"schema": replies[0] if len(replies) == 1 else {"anyOf": replies}}
     if _ANY in row.media:
         # Generated clients treat a response as binary only if it has this media type.
-        content[_BYTES] = _RAW
-    content |= dict.fromkeys((*row.media, *_listed_media_types(row, "Accept")), _RAW)
+        content[_BYTES] = _BINARY_CONTENT
+    content |= dict.fromkeys((*row.media, *_listed_media_types(row, "Accept")), _BINARY_CONTENT)
     if content and row.method != "HEAD":
         found["content"] = content
     return found
