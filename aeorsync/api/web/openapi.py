@@ -41,7 +41,7 @@ _MEDIA_TYPE_HEADERS = ("Content-Type", "Accept")
 _MEDIA_TYPE = re.compile(r"application/[a-z0-9.+-]+[a-z0-9]")
 _NOT_MODIFIED = 304
 _BINARY_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "string", "format": "binary"}}
-_OBJECT: Final[dict[str, Any]] = {"schema": {"type": "object", "additionalProperties": True}}
+_OBJECT_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "object", "additionalProperties": True}}
 _ANY: Final = "*/*"
 _ERROR_HEADERS: Final = {
     "401": "WWW-Authenticate",
@@ -131,7 +131,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     elif row.takes_bytes and not _listed_media_types(row, "Content-Type"):
         content[_BYTES] = _BINARY_CONTENT
     for kind in _listed_media_types(row, "Content-Type"):
-        content[kind] = _OBJECT if kind.endswith("+json") else _BINARY_CONTENT
+        content[kind] = _OBJECT_CONTENT if kind.endswith("+json") else _BINARY_CONTENT
     if content:
         needs_body = row.request is not None and not row.may_be_empty
         operation["requestBody"] = {"required": needs_body, "content": content}
