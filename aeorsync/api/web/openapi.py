@@ -42,7 +42,7 @@ _MEDIA_TYPE = re.compile(r"application/[a-z0-9.+-]+[a-z0-9]")
 _NOT_MODIFIED = 304
 _BINARY_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "string", "format": "binary"}}
 _OBJECT_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "object", "additionalProperties": True}}
-_ANY: Final = "*/*"
+_ANY_MEDIA_TYPE: Final = "*/*"
 _ERROR_HEADERS: Final = {
     "401": "WWW-Authenticate",
     "413": "Connection",
@@ -171,7 +171,7 @@ def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     replies = [kinds[kind] for kind in _replies(row)]
     if replies:
         content[_JSON] = {"schema": replies[0] if len(replies) == 1 else {"anyOf": replies}}
-    if _ANY in row.media:
+    if _ANY_MEDIA_TYPE in row.media:
         # Generated clients treat a response as binary only if it has this media type.
         content[_BYTES] = _BINARY_CONTENT
     content |= dict.fromkeys((*row.media, *_listed_media_types(row, "Accept")), _BINARY_CONTENT)
