@@ -53,7 +53,7 @@ _ERROR_HEADERS: Final = {
 _SCHEMES: Final = ("bearer", "basic")
 _SECURITY: Final[list[dict[str, list[str]]]] = [{one: []} for one in _SCHEMES]
 _UUID: Final = {"type": "string", "format": "uuid"}
-_SEGMENTS: Final[dict[str, dict[str, Any]]] = {
+_SEGMENT_SCHEMAS: Final[dict[str, dict[str, Any]]] = {
     "path": {"type": "string"},
     "folder": {"type": "string"},
     "key_id": _UUID,
@@ -218,7 +218,7 @@ def _error_descriptions(row: Endpoint) -> dict[str, str]:
 
 
 def _path_parameter(name: str) -> Json:
-    schema = _SEGMENTS.get(name, {"type": "string", "minLength": 1})
+    schema = _SEGMENT_SCHEMAS.get(name, {"type": "string", "minLength": 1})
     return {"name": name, "in": "path", "required": True, "schema": schema}
 
 
