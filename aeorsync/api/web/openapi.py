@@ -75,7 +75,7 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
 
     @cache
     def encoded_document() -> bytes:
-        return msgspec.json.encode(document((*table, row)))
+        return msgspec.json.encode(build_document((*table, row)))
 
     async def show(_call: Call) -> Response:
         return Response(encoded_document(), media_type=_JSON)
@@ -92,7 +92,7 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
     return row
 
 
-def document(table: Iterable[Endpoint]) -> Json:
+def build_document(table: Iterable[Endpoint]) -> Json:
     """Return the OpenAPI document of a table."""
     rows = [row for row in table if row.is_described]
     requests = {row.request for row in rows} - {None}

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from aeorsync.api.request.authenticator import query_token
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.openapi import document
+from aeorsync.api.web.openapi import build_document
 from aeorsync.errors import BadRequestError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
@@ -66,7 +66,7 @@ def test_arbitrary_query_string_does_not_crash_the_parser(raw: bytes) -> None:
             read(Query(raw), "a")
 
 
-TOLD = document(ENDPOINTS)["paths"]
+TOLD = build_document(ENDPOINTS)["paths"]
 SPEAKING = [
     (method.upper(), path)
     for path, methods in TOLD.items()

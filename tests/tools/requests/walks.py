@@ -115,7 +115,7 @@ class Walk:
             assert self._root("PUT", f"/files{name}", HUSH * 9).status_code == 201
         self._renew()
         self._hidden = self._secret()
-        document = openapi.document(ENDPOINTS)
+        document = openapi.build_document(ENDPOINTS)
         self._judge = Judge(document, tuple(one.bearer.encode() for one in self._keys()))
         self._maker = Maker(document, number)
         for path in ("/open/a.txt", "/open/d", "/open/link", "/open/clash", "/secret/a.txt"):
