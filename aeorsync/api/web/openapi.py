@@ -116,7 +116,7 @@ def build_document(table: Iterable[Endpoint]) -> Json:
 def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     operation: Json = {
         "summary": row.summary,
-        "description": f"For {_callers(row)}.",
+        "description": f"For {_describe_callers(row)}.",
         "operationId": _operation_id(row),
         "responses": _responses(row, kinds),
         "security": [] if row.access in {Access.OPEN, Access.GUEST} else _SECURITY,
@@ -138,7 +138,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
     return operation
 
 
-def _callers(row: Endpoint) -> str:
+def _describe_callers(row: Endpoint) -> str:
     """Describe which callers may use an endpoint."""
     has_peers = row.access is Access.ROOT and row.path.startswith("/sync/")
     return f"{row.access.value} and for peers" if has_peers else f"{row.access.value}"
