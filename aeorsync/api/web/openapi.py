@@ -96,7 +96,7 @@ def build_document(table: Iterable[Endpoint]) -> Json:
     """Return the OpenAPI document of a table."""
     rows = [row for row in table if row.is_described]
     requests = {row.request for row in rows} - {None}
-    response_types = {Problem, *(kind for row in rows for kind in (*_replies(row), *row.parts))}
+    response_types = {Problem, *(kind for row in rows for kind in (*_response_types(row), *row.parts))}
     by_type, components = describe(requests, response_types)
     routes: Json = {}
     for row in rows:
@@ -144,7 +144,7 @@ def _describe_callers(row: Endpoint) -> str:
     return f"{row.access.value} and for peers" if has_peers else f"{row.access.value}"
 
 
-def _replies(row: Endpoint) -> tuple[Any, ...]:
+def _response_types(row: Endpoint) -> tuple[Any, ...]:
     if row.reply is None:
         return ()
     return row.reply if isinstance(row.reply, tuple) else (row.reply,)
@@ -168,7 +168,7 @@ def _success_response(row: Endpoint, kinds: dict[Any, Json]) -> Json:
             one.name: {"schema": one.schema, "description": one.description} for one in row.tells
         }
     content: Json = {}
-    replies = [kinds[kind] for kind in _replies(row)]
+    replies = [kinds[kind] for kind in _response_types(row)]
     if replies:
         content[_JSON] = {"schema": replies[0] if len(replies) == 1 else {"anyOf": replies}}
     if _ANY_MEDIA_TYPE in row.media:
