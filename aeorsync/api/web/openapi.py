@@ -97,7 +97,7 @@ def build_document(table: Iterable[Endpoint]) -> Json:
     rows = [row for row in table if row.is_described]
     requests = {row.request for row in rows} - {None}
     response_types = {Problem, *(kind for row in rows for kind in (*_response_types(row), *row.parts))}
-    by_type, components = describe(requests, response_types)
+    by_type, components = build_schemas(requests, response_types)
     routes: Json = {}
     for row in rows:
         path = _SEGMENT.sub(r"{\1}", row.path)
@@ -231,7 +231,7 @@ def _parameter(parameter: Parameter) -> Json:
     }
 
 
-def describe(
+def build_schemas(
     requests: Collection[Any], response_types: Collection[Any]
 ) -> tuple[dict[Any, Json], Json]:
     """Return the schema of each type, and the components that the schemas refer to by name."""
