@@ -245,7 +245,7 @@ def build_schemas(
 
 
 def _complete_schema(schema: Json, kind: inspect.StructType, *, is_request: bool) -> None:
-    schema["description"] = _plain(_docstring(kind.cls)[0])
+    schema["description"] = _docstring_to_text(_docstring(kind.cls)[0])
     texts = {
         name: text
         for base in reversed(kind.cls.__mro__)
@@ -255,7 +255,7 @@ def _complete_schema(schema: Json, kind: inspect.StructType, *, is_request: bool
         field = schema["properties"][one.encode_name]
         field.pop("default", None)
         if one.name in texts and "$ref" not in field:
-            field["description"] = _plain(texts[one.name])
+            field["description"] = _docstring_to_text(texts[one.name])
     if not is_request and not kind.cls.__struct_config__.omit_defaults:
         schema["required"] = [one.encode_name for one in kind.fields if not _may_be_unset(one)]
 
@@ -266,7 +266,7 @@ def _docstring(kind: type) -> tuple[str, str]:
     return about, attributes
 
 
-def _plain(text: str) -> str:
+def _docstring_to_text(text: str) -> str:
     """Return a docstring as one line, without Python notation."""
     return re.sub(r"\bNone\b", "null", " ".join(text.split())).replace("``", "`")
 
