@@ -237,9 +237,9 @@ def build_schemas(
     """Return the schema of each type, and the components that the schemas refer to by name."""
     kinds = sorted({*requests, *response_types}, key=str)
     found, components = msgspec.json.schema_components(kinds, ref_template=_REF)
-    request_structs = {one.cls for kind in requests for one in _structs(inspect.type_info(kind))}
+    request_structs = {one.cls for kind in requests for one in _nested_structs(inspect.type_info(kind))}
     for kind in kinds:
-        for one in _structs(inspect.type_info(kind)):
+        for one in _nested_structs(inspect.type_info(kind)):
             _complete_schema(components[one.cls.__name__], one, is_request=one.cls in request_structs)
     return dict(zip(kinds, found, strict=True)), components
 
@@ -275,7 +275,7 @@ def _may_be_unset(one: inspect.Field) -> bool:
     return not one.required and one.default is one.default_factory is NODEFAULT
 
 
-def _structs(kind: inspect.Type) -> Iterator[inspect.StructType]:
+def _nested_structs(kind: inspect.Type) -> Iterator[inspect.StructType]:
     """Yield the structs that a type contains, at any depth, itself included."""
     parts: tuple[inspect.Type, ...] = ()
     if isinstance(kind, inspect.StructType):
@@ -288,4 +288,4 @@ def _structs(kind: inspect.Type) -> Iterator[inspect.StructType]:
     elif isinstance(kind, inspect.DictType):
         parts = (kind.value_type,)
     for part in parts:
-        yield from _structs(part)
+        yield from _nested_structs(part)
