@@ -245,11 +245,11 @@ def build_schemas(
 
 
 def _complete_schema(schema: Json, kind: inspect.StructType, *, is_request: bool) -> None:
-    schema["description"] = _docstring_to_text(_docstring(kind.cls)[0])
+    schema["description"] = _docstring_to_text(_split_docstring(kind.cls)[0])
     texts = {
         name: text
         for base in reversed(kind.cls.__mro__)
-        for name, text in _ATTRIBUTE.findall(_docstring(base)[1])
+        for name, text in _ATTRIBUTE.findall(_split_docstring(base)[1])
     }
     for one in kind.fields:
         field = schema["properties"][one.encode_name]
@@ -260,7 +260,7 @@ def _complete_schema(schema: Json, kind: inspect.StructType, *, is_request: bool
         schema["required"] = [one.encode_name for one in kind.fields if not _may_be_unset(one)]
 
 
-def _docstring(kind: type) -> tuple[str, str]:
+def _split_docstring(kind: type) -> tuple[str, str]:
     """Split the docstring of a type into its description and its attributes."""
     about, _, attributes = (kind.__doc__ or "").partition("\n\n    Attributes:\n")
     return about, attributes
