@@ -163,7 +163,7 @@ class App:
             _log_unexpected_error(error, scope, sender)
             if error is not raised:
                 _log.warning("request refused", reason=str(raised))
-            if scope.get(problems.SILENT) and isinstance(error, BadRequestError):
+            if scope.get(problems.BODY_TIMED_OUT) and isinstance(error, BadRequestError):
                 error = problems.RequestTimeoutError("the rest of the body did not arrive in time")
             if sender.is_started:
                 raise  # the server drops the connection to signal a truncated body

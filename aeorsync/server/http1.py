@@ -35,7 +35,7 @@ from uvicorn.protocols.http.httptools_impl import (
 )
 
 from aeorsync.api.request.credentials import DAV
-from aeorsync.api.web.problems import SILENT, RequestTimeoutError
+from aeorsync.api.web.problems import BODY_TIMED_OUT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer, sockets
@@ -476,7 +476,7 @@ class BoundedProtocol(HttpToolsProtocol):
             cycle.keep_alive = False
             if self._in_body:
                 self._truncated = cycle
-                cast("dict[str, object]", cycle.scope)[SILENT] = refusal is _TIMED_OUT
+                cast("dict[str, object]", cycle.scope)[BODY_TIMED_OUT] = refusal is _TIMED_OUT
                 cycle.message_event.set()
             return
         if not self._in_body:

@@ -24,7 +24,7 @@ from aeorsync.errors import (
 )
 from aeorsync.wire.headers import print_no_range
 
-SILENT = "is_silent"
+BODY_TIMED_OUT = "is_silent"
 """Key in the ASGI scope that is true if the server timed out waiting for the body."""
 _NO_FILES = {errno.EMFILE, errno.ENFILE}
 _INTERNAL = Problem("Something went wrong on this node; its log says what.", AeorError.code)
