@@ -26,7 +26,7 @@ from aeorsync.wire.headers import print_no_range
 
 BODY_TIMED_OUT = "is_silent"
 """Key in the ASGI scope that is true if the server timed out waiting for the body."""
-_NO_FILES = {errno.EMFILE, errno.ENFILE}
+_TOO_MANY_OPEN_FILES = {errno.EMFILE, errno.ENFILE}
 _INTERNAL = Problem("Something went wrong on this node; its log says what.", AeorError.code)
 
 
@@ -70,7 +70,7 @@ def translate_error(error: Exception, *, lacks_packs: bool = False) -> Exception
             "this node was started without some of its packs, and has to fetch this first; put the"
             " packs back, or let it reach another node"
         )
-    if isinstance(error, OSError) and error.errno in _NO_FILES:
+    if isinstance(error, OSError) and error.errno in _TOO_MANY_OPEN_FILES:
         return UnavailableError(
             f"this node is temporarily unable to handle the request: {error.strerror}; try later"
         )
