@@ -27,7 +27,7 @@ from aeorsync.wire.headers import print_no_range
 BODY_TIMED_OUT = "is_silent"
 """Key in the ASGI scope that is true if the server timed out waiting for the body."""
 _TOO_MANY_OPEN_FILES = {errno.EMFILE, errno.ENFILE}
-_INTERNAL = Problem("Something went wrong on this node; its log says what.", AeorError.code)
+_INTERNAL_ERROR = Problem("Something went wrong on this node; its log says what.", AeorError.code)
 
 
 class MethodError(BadRequestError):
@@ -96,7 +96,7 @@ def clear_tracebacks(error: BaseException | None) -> None:
 def error_response(error: Exception) -> Response:
     """Return the HTTP response for an error."""
     if not isinstance(error, AeorError):
-        return json_response(_INTERNAL, AeorError.status)
+        return json_response(_INTERNAL_ERROR, AeorError.status)
     problem: Problem | dict[str, object] = Problem(error.message, error.code)
     if error.details:
         problem = {**error.details, "error": error.message, "code": error.code}
