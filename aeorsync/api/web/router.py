@@ -24,7 +24,7 @@ from aeorsync.api.web.endpoint import Endpoint
 from aeorsync.api.web.problems import MethodError, RouteError
 from aeorsync.core import paths
 
-_REST = re.compile(r"(.*/)\{\w+:path\}(/?)\Z")
+_PREFIX_ROUTE = re.compile(r"(.*/)\{\w+:path\}(/?)\Z")
 """Matches a prefix or folder route, capturing the text before and after the tree path."""
 
 _SHORT = {"application/json", "text/plain"}
@@ -79,7 +79,7 @@ class Router:
 
     def _add(self, endpoint: Endpoint) -> None:
         path, method = endpoint.path, endpoint.method
-        if rest := _REST.match(path):
+        if rest := _PREFIX_ROUTE.match(path):
             prefix, end = rest[1].encode(), rest[2].encode()
             self._prefixes.setdefault((prefix, end), {})[method] = Match(endpoint, prefix)
         elif "{" in path:
