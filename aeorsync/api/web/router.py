@@ -27,7 +27,7 @@ from aeorsync.core import paths
 _PREFIX_ROUTE = re.compile(r"(.*/)\{\w+:path\}(/?)\Z")
 """Matches a prefix or folder route, capturing the text before and after the tree path."""
 
-_SHORT = {"application/json", "text/plain"}
+_HEAD_MEDIA_TYPES = {"application/json", "text/plain"}
 """Media types of responses that are also built for HEAD, whose body is then discarded."""
 
 
@@ -68,7 +68,7 @@ class Router:
                 return match
             allowed.update(rows)
             read = rows.get("GET")
-            if read is not None and set(read.endpoint.media) <= _SHORT:
+            if read is not None and set(read.endpoint.media) <= _HEAD_MEDIA_TYPES:
                 head_fallback = head_fallback or read
                 allowed.add("HEAD")
         if head_fallback is not None and method == "HEAD":
