@@ -200,7 +200,7 @@ async def test_large_event_is_split_into_resumable_lines_under_64_kb(there: Serv
 async def test_heartbeats_carry_the_node_id_and_advance_the_event_id(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sse, "BEAT_S", 0.05)
+    monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
     async with there.listen(EVENTS) as stream:
         clock = (await stream.of("heartbeat")).data["payload"]["clock"]
         assert (clock["node_id"], clock["intent_time"] <= clock["construct_time"]) == (7, True)

@@ -28,7 +28,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import MAX_PULSE_S, PULSE, read_pulse
 from aeorsync.wire.peers import ClockTold, Heartbeat
 
-BEAT_S = 15.0
+HEARTBEAT_INTERVAL_S = 15.0
 CHECK_S = 4.0
 _SLOTS = 20
 """Timer slots per second. Streams share the slots, because waking an idle process separately for
@@ -107,7 +107,7 @@ class StreamWatcher:
         self._slots = _PEER_SLOTS if call.caller.is_peer else _SLOTS
         now = self._clock()
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
-        self._next_heartbeat = self._round_to_slot(now + BEAT_S)
+        self._next_heartbeat = self._round_to_slot(now + HEARTBEAT_INTERVAL_S)
         self._keepalive_s = keepalive_interval(call)
         self._next_keepalive = self._round_to_slot(now + self._keepalive_s) if self._keepalive_s else inf
 
@@ -134,7 +134,7 @@ class StreamWatcher:
                 return None
         heartbeat = keepalive = None
         if now >= self._next_heartbeat:
-            heartbeat, self._next_heartbeat = self._make_heartbeat(now - self._next_heartbeat), self._round_to_slot(now + BEAT_S)
+            heartbeat, self._next_heartbeat = self._make_heartbeat(now - self._next_heartbeat), self._round_to_slot(now + HEARTBEAT_INTERVAL_S)
         if now >= self._next_keepalive:
             keepalive, self._next_keepalive = EMPTY, self._round_to_slot(now + self._keepalive_s)
         return StreamWakeup(batch, heartbeat, keepalive)

@@ -109,7 +109,7 @@ async def test_many_commits_are_one_event_and_a_stream_ends_with_its_node(there:
 async def test_stream_sends_heartbeats_with_the_node_clock(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sse, "BEAT_S", 0.05)
+    monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
 
     async with there.listen("/sync/events") as stream:
         for _ in range(2):

@@ -9,7 +9,7 @@ from tests.api.streams import Served
 @pytest.fixture
 def fast_beat(monkeypatch: pytest.MonkeyPatch) -> None:
 
-    monkeypatch.setattr(sse, "BEAT_S", 0.05)
+    monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
 
 
 async def test_root_receives_gc_started_and_completed_events(there: Served) -> None:
