@@ -417,7 +417,7 @@ async def test_stream_ends_when_the_client_disconnects_or_the_node_stops(there: 
 async def test_a_stream_ends_when_its_user_is_deactivated(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 0.02)
+    monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.02)
     node, user = there.here.node, there.here.make_user(rules=(KeyRule("**", "-r--l---"),))
     async with there.listen(EVENTS, there.here.make_key(user_id=user.user_id)[0]) as stream:
         await stream.event()
@@ -442,7 +442,7 @@ async def test_stream_ends_when_its_token_expires_even_while_busy(
     if meanwhile == "a feed that outgrows it":
         again = [FileEvent(head.seq, epoch, CREATED, 1, (EntryTold(parse("/a")),))]
         monkeypatch.setattr(file_events, "read_page", lambda _, after, __: Page(again, after))
-    monkeypatch.setattr(sse, "CHECK_S", 0.05)
+    monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.05)
     noise = asyncio.create_task(make_noise())
     async with there.listen(
         f"{EVENTS}?last_event_id={mark(there, 0)}", there.here.mint()

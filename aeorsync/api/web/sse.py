@@ -29,7 +29,7 @@ from aeorsync.wire.headers import MAX_PULSE_S, PULSE, read_pulse
 from aeorsync.wire.peers import ClockTold, Heartbeat
 
 HEARTBEAT_INTERVAL_S = 15.0
-CHECK_S = 4.0
+ACCESS_CHECK_INTERVAL_S = 4.0
 _SLOTS = 20
 """Timer slots per second. Streams share the slots, because waking an idle process separately for
 each stream would cost more than the streams themselves."""
@@ -129,7 +129,7 @@ class StreamWatcher:
         # Schedule checks by the clock, so that a steady flow of commits cannot delay them.
         now = self._clock()
         if now >= self._next_check or _may_affect_permissions(batch):
-            self._next_check = self._round_to_slot(now + CHECK_S)
+            self._next_check = self._round_to_slot(now + ACCESS_CHECK_INTERVAL_S)
             if not await self._is_still_authorized():
                 return None
         heartbeat = keepalive = None

@@ -284,7 +284,7 @@ async def test_what_becomes_hidden_leaves_and_what_becomes_visible_enters(there:
 async def test_stream_ends_when_its_key_is_revoked_or_the_node_stops(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sse, "CHECK_S", 0.05)
+    monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.05)
 
     here = there.here
     key, record = await asyncio.to_thread(here.make_key)
