@@ -33,7 +33,7 @@ ACCESS_CHECK_INTERVAL_S = 4.0
 _TIMER_SLOTS_PER_S = 20
 """Timer slots per second. Streams share the slots, because waking an idle process separately for
 each stream would cost more than the streams themselves."""
-_PEER_SLOTS = 1
+_PEER_TIMER_SLOTS_PER_S = 1
 """Timer slots per second for streams to peers, which are few and all use keepalives."""
 EMPTY = b":\n\n"
 """An empty comment. It is not an event and does not change the client's last event id."""
@@ -104,7 +104,7 @@ class StreamWatcher:
         self._call = call
         self._listener = listener
         self._clock = asyncio.get_running_loop().time
-        self._slots = _PEER_SLOTS if call.caller.is_peer else _TIMER_SLOTS_PER_S
+        self._slots = _PEER_TIMER_SLOTS_PER_S if call.caller.is_peer else _TIMER_SLOTS_PER_S
         now = self._clock()
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
         self._next_heartbeat = self._round_to_slot(now + HEARTBEAT_INTERVAL_S)
