@@ -25,7 +25,7 @@ from aeorsync.api.request.credentials import is_forwarded
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Endpoint
-from aeorsync.api.web.sse import EMPTY
+from aeorsync.api.web.sse import KEEPALIVE_COMMENT
 from aeorsync.errors import UnavailableError
 from aeorsync.wire.headers import CONSISTENCY, FROM_HEADER, READ, REPEAT_HEADER
 
@@ -150,7 +150,7 @@ async def _empty_stream() -> AsyncIterator[bytes]:
 
     An `EventSource` reconnects when a stream ends, but never after an error response.
     """
-    yield EMPTY
+    yield KEEPALIVE_COMMENT
     await asyncio.sleep(_SILENCE_S)
 
 

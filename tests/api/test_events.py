@@ -496,7 +496,7 @@ async def test_slow_client_receives_no_event_from_after_its_key_was_revoked(
 
     async def take(message: Message) -> None:
         bodies.append(message.get("body", b""))
-        if bodies[-1] == sse.EMPTY and any(b"ready" in body for body in bodies):
+        if bodies[-1] == sse.KEEPALIVE_COMMENT and any(b"ready" in body for body in bodies):
             bodies.append(b"stuck")
             await reads.wait()
 
@@ -543,7 +543,7 @@ async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
 @pytest.mark.parametrize("path", [EVENTS, "/events/me"])
 async def test_keep_alive_heartbeats_are_sent_only_on_request(call: Browser, path: str) -> None:
     async def take_none(message: Message) -> None:
-        if message.get("body") == sse.EMPTY:
+        if message.get("body") == sse.KEEPALIVE_COMMENT:
             await asyncio.Event().wait()
 
     stuck, well, other = AsyncMock(side_effect=take_none), AsyncMock(), AsyncMock()
@@ -572,7 +572,7 @@ async def test_stream_sends_heartbeats_during_startup_until_the_gate_closes() ->
     starting.close()
     await stream
     _, *pulses, end = [sent.args[0].get("body") for sent in send.call_args_list]
-    assert (set(pulses), end) == ({sse.EMPTY}, b"")
+    assert (set(pulses), end) == ({sse.KEEPALIVE_COMMENT}, b"")
 
 
 async def test_sync_cycle_events_are_transient_and_do_not_advance_the_event_id(

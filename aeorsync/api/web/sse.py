@@ -35,7 +35,7 @@ _TIMER_SLOTS_PER_S = 20
 each stream would cost more than the streams themselves."""
 _PEER_TIMER_SLOTS_PER_S = 1
 """Timer slots per second for streams to peers, which are few and all use keepalives."""
-EMPTY = b":\n\n"
+KEEPALIVE_COMMENT = b":\n\n"
 """An empty comment. It is not an event and does not change the client's last event id."""
 STREAM_COST = 40 * limits.KIB
 """Memory used by one stream, including its connection, in bytes."""
@@ -136,7 +136,7 @@ class StreamWatcher:
         if now >= self._next_heartbeat:
             heartbeat, self._next_heartbeat = self._make_heartbeat(now - self._next_heartbeat), self._round_to_slot(now + HEARTBEAT_INTERVAL_S)
         if now >= self._next_keepalive:
-            keepalive, self._next_keepalive = EMPTY, self._round_to_slot(now + self._keepalive_s)
+            keepalive, self._next_keepalive = KEEPALIVE_COMMENT, self._round_to_slot(now + self._keepalive_s)
         return StreamWakeup(batch, heartbeat, keepalive)
 
     async def may_send(self) -> bool:

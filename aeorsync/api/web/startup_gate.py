@@ -20,7 +20,7 @@ from aeorsync import __version__
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Endpoint, json_response
 from aeorsync.api.web.replies import StartingReply
-from aeorsync.api.web.sse import EMPTY, EventStream
+from aeorsync.api.web.sse import KEEPALIVE_COMMENT, EventStream
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 
@@ -88,7 +88,7 @@ class StartupGate:
 
     async def _send_keepalives(self) -> AsyncGenerator[bytes, None]:
         while True:
-            yield EMPTY
+            yield KEEPALIVE_COMMENT
             with suppress(TimeoutError):
                 async with asyncio.timeout(PULSE_S):
                     await self._startup_ended.wait()
