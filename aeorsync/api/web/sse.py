@@ -37,7 +37,7 @@ _PEER_TIMER_SLOTS_PER_S = 1
 """Timer slots per second for streams to peers, which are few and all use keepalives."""
 KEEPALIVE_COMMENT = b":\n\n"
 """An empty comment. It is not an event and does not change the client's last event id."""
-STREAM_COST = 40 * limits.KIB
+STREAM_MEMORY_BYTES = 40 * limits.KIB
 """Memory used by one stream, including its connection, in bytes."""
 PULSES = Parameter(
     PULSE,
@@ -82,7 +82,7 @@ def reserve_stream(call: Call) -> None:
     """Reserve memory for a new stream, or reject it if the node is at capacity."""
     if not call.caller.is_peer and call.node.bus.listeners >= limits.MAX_STREAMS:
         raise OverloadedError("too many event streams are open on this node; try again later")
-    call.share.reserve(STREAM_COST)
+    call.share.reserve(STREAM_MEMORY_BYTES)
 
 
 def keepalive_interval(call: Call) -> float:
