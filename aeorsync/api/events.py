@@ -43,7 +43,7 @@ from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.bulletins import LinksUsed, TransientEvent
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
-    PULSES,
+    KEEPALIVE_HEADER,
     EventStream,
     StreamWatcher,
     format_event,
@@ -155,9 +155,9 @@ class _Filter:
     access=Access.USER,
     media=("text/event-stream",),
     is_for_pages=True,
-    tells=(PULSES,),
+    tells=(KEEPALIVE_HEADER,),
     parameters=(
-        PULSES,
+        KEEPALIVE_HEADER,
         Parameter("events", {"type": "string"}, "Comma-separated event types to receive."),
         Parameter(
             "path_prefix", {"type": "string"}, "Receive only events about paths in this folder."

@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from aeorsync.api.web.endpoint import Access, Call, Routes
 from aeorsync.api.web.sse import (
-    PULSES,
+    KEEPALIVE_HEADER,
     EventStream,
     StreamWatcher,
     keepalive_interval,
@@ -28,8 +28,8 @@ routes = Routes()
     access=Access.USER,
     media=("text/event-stream",),
     is_for_pages=True,
-    tells=(PULSES,),
-    parameters=(PULSES,),
+    tells=(KEEPALIVE_HEADER,),
+    parameters=(KEEPALIVE_HEADER,),
 )
 async def listen(call: Call) -> Response:
     """Stream the caller's notifications as server-sent events."""

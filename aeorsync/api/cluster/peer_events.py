@@ -18,7 +18,7 @@ from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Parameter, Routes
 from aeorsync.api.web.sse import (
-    PULSES,
+    KEEPALIVE_HEADER,
     EventStream,
     StreamWatcher,
     format_event,
@@ -39,9 +39,9 @@ routes = Routes()
     "GET",
     "/sync/events",
     media=("text/event-stream",),
-    tells=(PULSES,),
+    tells=(KEEPALIVE_HEADER,),
     parameters=(
-        PULSES,
+        KEEPALIVE_HEADER,
         Parameter(
             "node_id",
             {"type": "integer", "minimum": 1},

@@ -40,7 +40,7 @@ from aeorsync.api.web.endpoint import (
     walk_response,
 )
 from aeorsync.api.web.replies import Item, Listing
-from aeorsync.api.web.sse import PULSES
+from aeorsync.api.web.sse import KEEPALIVE_HEADER
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -67,11 +67,11 @@ routes = Routes()
     request=QueryRequest,
     parts=(Item, live.Left),
     media=(_EVENTS,),
-    tells=(PULSES,),
+    tells=(KEEPALIVE_HEADER,),
     parameters=(
         SNAPSHOT,
         FORK,
-        PULSES,
+        KEEPALIVE_HEADER,
         Parameter(
             "Last-Event-ID",
             {"type": "string"},

@@ -39,7 +39,7 @@ KEEPALIVE_COMMENT = b":\n\n"
 """An empty comment. It is not an event and does not change the client's last event id."""
 STREAM_MEMORY_BYTES = 40 * limits.KIB
 """Memory used by one stream, including its connection, in bytes."""
-PULSES = Parameter(
+KEEPALIVE_HEADER = Parameter(
     PULSE,
     {"type": "integer", "minimum": 1, "maximum": MAX_PULSE_S},
     "Keepalive interval in seconds. At least an empty comment is sent this often.",
