@@ -24,7 +24,7 @@ from aeorsync.api.web.sse import KEEPALIVE_COMMENT, EventStream
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
 
-PULSE_S = 2
+KEEPALIVE_INTERVAL_S = 2
 """Keepalive interval of event streams while the node starts, in seconds."""
 
 
@@ -69,7 +69,7 @@ class StartupGate:
         """Respond while the node is not ready. ``endpoint`` is None for an unknown path."""
         if endpoint is not None and endpoint.is_for_pages:
             # An `EventSource` reconnects when a stream ends, but never after an error response.
-            return EventStream(self._send_keepalives(), PULSE_S)
+            return EventStream(self._send_keepalives(), KEEPALIVE_INTERVAL_S)
         is_health = endpoint is not None and not endpoint.needs_ready
         reply = StartingReply(
             status="starting",
@@ -90,7 +90,7 @@ class StartupGate:
         while True:
             yield KEEPALIVE_COMMENT
             with suppress(TimeoutError):
-                async with asyncio.timeout(PULSE_S):
+                async with asyncio.timeout(KEEPALIVE_INTERVAL_S):
                     await self._startup_ended.wait()
                     return
 
