@@ -35,7 +35,7 @@ from aeorsync.api.web.endpoint import (
     json_response,
     walk_response,
 )
-from aeorsync.api.web.steps import Steps
+from aeorsync.api.web.steps import IdempotentSteps
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
@@ -451,7 +451,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     """Resolve many conflicts in the same way, or undo resolutions, each independently."""
     permissions.require_login(call)
     request = await call.body(SettleRequest, limits.MAX_BLOBS_JSON)
-    steps, more = Steps(call, Settled), False
+    steps, more = IdempotentSteps(call, Settled), False
     if request.undo is None:
         selected, more = await _select_paths_once(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
@@ -473,7 +473,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     return json_response(SettledReply(items, more))
 
 
-async def _undo(call: Call, steps: Steps[Settled], wanted: dict[str, str]) -> _Begun:
+async def _undo(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _Begun:
     _check_path_count(wanted)
     begun: _Begun = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
@@ -520,7 +520,7 @@ async def _select_paths_once(call: Call, request: SettleRequest) -> tuple[list[T
     selected = await bridge.run(_select_paths, call, request)
     if request.prefix is None:
         return selected
-    choice = Steps(call, tuple[list[TreePath], bool])
+    choice = IdempotentSteps(call, tuple[list[TreePath], bool])
     await choice.load_results([_CHOICE])
     return await bridge.await_result(choice.commit(_CHOICE, lambda _: selected))
 

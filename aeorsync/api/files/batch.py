@@ -16,7 +16,7 @@ from msgspec import UNSET, UnsetType
 from aeorsync.api.files import changes, trash
 from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Revisions, Routes, json_response
-from aeorsync.api.web.steps import Steps
+from aeorsync.api.web.steps import IdempotentSteps
 from aeorsync.core import paths
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
@@ -91,7 +91,7 @@ async def batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""
     requested = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
     _validate_batch(list(requested.values()))
-    steps = Steps(call, list[Kept])
+    steps = IdempotentSteps(call, list[Kept])
     await steps.load_results(requested)
     results: list[BatchResult] = []
 
@@ -141,7 +141,7 @@ async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _
 
 
 def _submit_change(
-    steps: Steps[list[Kept]], label: str, prepared: _Prepared | None
+    steps: IdempotentSteps[list[Kept]], label: str, prepared: _Prepared | None
 ) -> "Future[list[Kept]] | AeorError":
     """Submit a change to the writer thread. None means an earlier attempt committed it."""
     if prepared is None:

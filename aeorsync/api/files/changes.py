@@ -41,7 +41,7 @@ from aeorsync.api.web.replies import (
     RenamedReply,
     RenameRequest,
 )
-from aeorsync.api.web.steps import Steps
+from aeorsync.api.web.steps import IdempotentSteps
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, from_key, to_key
@@ -260,7 +260,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     folder = paths.parse(request.destination)
     copied: list[str] = []
     errors: list[str] = []
-    steps = Steps(call, list[TreePath])
+    steps = IdempotentSteps(call, list[TreePath])
     sources = {str(number): text for number, text in enumerate(request.paths)}
     await steps.load_results(sources)
 
@@ -303,7 +303,7 @@ async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
 
 
 async def _begin_copy(
-    call: Call, steps: Steps[list[TreePath]], label: str, text: str, folder: TreePath
+    call: Call, steps: IdempotentSteps[list[TreePath]], label: str, text: str, folder: TreePath
 ) -> "Future[list[TreePath]] | AeorError":
     """Submit one copy to the writer thread. Return any error, so other copies continue."""
     try:

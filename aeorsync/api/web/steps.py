@@ -19,7 +19,7 @@ from aeorsync.storage.commit.intent import StoredResponse
 T = TypeVar("T")
 
 
-class Steps(Generic[T]):
+class IdempotentSteps(Generic[T]):
     """The labeled steps of one request, whose results all have the same type."""
 
     def __init__(self, call: Call, kind: type[T]) -> None:
