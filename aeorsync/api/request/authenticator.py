@@ -54,7 +54,7 @@ from aeorsync.runtime import bridge
 from aeorsync.storage.store.base import Change
 
 MAX_CACHED = 1024
-_JOIN = b"/sync/join"
+_JOIN_PATH = b"/sync/join"
 _PLAIN = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^\[\]@:]+)(?::[0-9]*)?\Z")
 """Matches a host and optional port, with nothing else that a URL parser might skip."""
 ANONYMOUS = Caller(UUID(int=(1 << 128) - 1), access=NOTHING)
@@ -159,7 +159,7 @@ class Authenticator:
             return ANONYMOUS
 
     async def _authenticate_console(self, scope: Scope, access: Access) -> Caller:
-        if access is Access.SYNC or scope["raw_path"] == _JOIN:
+        if access is Access.SYNC or scope["raw_path"] == _JOIN_PATH:
             raise _no_bearer()
         caller = await self._authenticate_cookie(scope)
         credentials.require_own_page(scope)
