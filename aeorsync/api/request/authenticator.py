@@ -55,7 +55,7 @@ from aeorsync.storage.store.base import Change
 
 MAX_CACHED = 1024
 _JOIN_PATH = b"/sync/join"
-_PLAIN = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^\[\]@:]+)(?::[0-9]*)?\Z")
+_HOST_AND_PORT = re.compile(r"(?:\[[0-9A-Fa-f:.]+\]|[^\[\]@:]+)(?::[0-9]*)?\Z")
 """Matches a host and optional port, with nothing else that a URL parser might skip."""
 ANONYMOUS = Caller(UUID(int=(1 << 128) - 1), access=NOTHING)
 """The caller of an open endpoint."""
@@ -321,7 +321,7 @@ def _is_loopback(url: str) -> bool:
     try:
         parts = urlsplit(url)
         name = parts.hostname or ""
-        if not _PLAIN.match(parts.netloc):
+        if not _HOST_AND_PORT.match(parts.netloc):
             return False
         return name == "localhost" or ip_address(name).is_loopback
     except ValueError:
