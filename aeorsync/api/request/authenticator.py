@@ -138,7 +138,7 @@ class Authenticator:
         is_sync = scope["raw_path"].startswith(b"/sync/")
         if self.node.is_open:
             return _PEER if is_sync else _ROOT
-        text = _bearer(scope, in_query=access is not Access.SYNC)
+        text = _bearer_token(scope, in_query=access is not Access.SYNC)
         if text is None:
             caller = await self._authenticate_console(scope, access)
         elif text.startswith(api_keys.PREFIX):
@@ -279,7 +279,7 @@ def query_token(query: bytes) -> str | None:
     return values[-1] if values else None
 
 
-def _bearer(scope: Scope, *, in_query: bool) -> str | None:
+def _bearer_token(scope: Scope, *, in_query: bool) -> str | None:
     """Return the bearer token of a request, or None.
 
     An Authorization header without a usable token is rejected.
