@@ -160,7 +160,7 @@ class Authenticator:
 
     async def _authenticate_console(self, scope: Scope, access: Access) -> Caller:
         if access is Access.SYNC or scope["raw_path"] == _JOIN_PATH:
-            raise _no_bearer()
+            raise _no_bearer_error()
         caller = await self._authenticate_cookie(scope)
         credentials.require_own_page(scope)
         return caller
@@ -173,7 +173,7 @@ class Authenticator:
         """
         text = credentials.find_token(scope) if self._has_console else None
         if text is None:
-            raise _no_bearer()
+            raise _no_bearer_error()
         token = RefreshToken.parse(text)
         chains, now = self.node.accounts.chains, self.node.wall.now_ms()
         generation, session = self._cache.cookies.get(text, (-1, None))
@@ -300,10 +300,10 @@ def _bearer_token(scope: Scope, *, in_query: bool) -> str | None:
             return credentials.read_password(text)
     else:
         return query_token(scope["query_string"]) if in_query else None
-    raise _no_bearer()
+    raise _no_bearer_error()
 
 
-def _no_bearer() -> UnauthorizedError:
+def _no_bearer_error() -> UnauthorizedError:
     return UnauthorizedError("Missing or invalid Authorization header")
 
 
