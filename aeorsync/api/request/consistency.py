@@ -25,7 +25,7 @@ from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY, REA
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 
-class Confirmation:
+class WriteAcknowledgment:
     """Waits for other nodes to acknowledge a write. Does not wait at level `eventual`."""
 
     def __init__(
@@ -63,14 +63,14 @@ class Confirmation:
 @asynccontextmanager
 async def write_consistency(
     call: Call, endpoint: Endpoint, idempotency: IdempotentRequest
-) -> AsyncIterator[Confirmation]:
-    """Yield the `Confirmation` for the consistency level of a write.
+) -> AsyncIterator[WriteAcknowledgment]:
+    """Yield the `WriteAcknowledgment` for the consistency level of a write.
 
     Raises:
         QuorumError: Too few nodes are reachable. Nothing was changed.
     """
     if endpoint.is_local:
-        yield Confirmation(call)
+        yield WriteAcknowledgment(call)
         return
     guarantees = call.node.member.guarantees
     level, timeout_s = _level(call), _timeout(call, guarantees)
@@ -83,10 +83,10 @@ async def write_consistency(
         level, path, idempotency.may_have_run, is_about_files=is_about_files
     )
     if writer is None:
-        yield Confirmation(call)
+        yield WriteAcknowledgment(call)
         return
     try:
-        yield Confirmation(call, writer, timeout_s)
+        yield WriteAcknowledgment(call, writer, timeout_s)
     finally:
         guarantees.writers.end(writer)
 
