@@ -73,7 +73,7 @@ async def write_consistency(
         yield WriteAcknowledgment(call)
         return
     guarantees = call.node.member.guarantees
-    level, timeout_s = _level(call), _timeout(call, guarantees)
+    level, timeout_s = _requested_level(call), _timeout(call, guarantees)
     path = None
     if endpoint.path.endswith("{path:path}"):
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
@@ -121,7 +121,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
         raise read_error
 
 
-def _level(call: Call) -> Level | None:
+def _requested_level(call: Call) -> Level | None:
     text = call.request.headers.get(CONSISTENCY)
     if text is None and b"consistency=" in call.request.scope["query_string"]:
         text = Query.from_call(call).text("consistency")
