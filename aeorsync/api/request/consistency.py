@@ -73,7 +73,7 @@ async def write_consistency(
         yield WriteAcknowledgment(call)
         return
     guarantees = call.node.member.guarantees
-    level, timeout_s = _requested_level(call), _timeout(call, guarantees)
+    level, timeout_s = _requested_level(call), _ack_timeout(call, guarantees)
     path = None
     if endpoint.path.endswith("{path:path}"):
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
@@ -109,7 +109,7 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
     path = None
     with suppress(AeorError):
         path = call.path if call.request.scope["path_prefix"] == b"/files/" else None
-    timeout_s = _timeout(call, guarantees)
+    timeout_s = _ack_timeout(call, guarantees)
     await guarantees.catch_up(path, timeout_s)
     read_error: AeorError | None = None
     try:
@@ -128,7 +128,7 @@ def _requested_level(call: Call) -> Level | None:
     return None if text is None else parse_level(text)
 
 
-def _timeout(call: Call, guarantees: Guarantees) -> float:
+def _ack_timeout(call: Call, guarantees: Guarantees) -> float:
     text = call.request.headers.get(ACK_TIMEOUT)
     if text is None:
         return guarantees.terms.timeout_s
