@@ -33,7 +33,7 @@ from aeorsync.core.auth.serials import parse_serial
 from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 
-COOKIE_LIFE_S: Final = 400 * 86_400
+COOKIE_LIFETIME_S: Final = 400 * 86_400
 """The maximum cookie lifetime that browsers allow. The node decides when the session ends."""
 _SAFE: Final = ("GET", "HEAD")
 _VISIT: Final = b"document"
@@ -65,7 +65,7 @@ _MAX_ID = len(str(1 << 63))
 
 def format_cookie(scope: Scope, token: str) -> str:
     """Return the ``Set-Cookie`` value that stores a token. An empty token clears the cookie."""
-    name, lifetime = _cookie_name(scope), COOKIE_LIFE_S if token else 0
+    name, lifetime = _cookie_name(scope), COOKIE_LIFETIME_S if token else 0
     secure = "; Secure" if _scheme(scope) == "https" else ""
     return f"{name}={token}; Path=/; Max-Age={lifetime}; HttpOnly; SameSite=Strict{secure}"
 
