@@ -35,7 +35,7 @@ from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 
 COOKIE_LIFETIME_S: Final = 400 * 86_400
 """The maximum cookie lifetime that browsers allow. The node decides when the session ends."""
-_SAFE: Final = ("GET", "HEAD")
+_SAFE_METHODS: Final = ("GET", "HEAD")
 _VISIT: Final = b"document"
 """Fetch destination of a top-level navigation: a link, a bookmark or the address bar."""
 _ACTIVE_DESTINATIONS: Final = frozenset(
@@ -86,7 +86,7 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
 
     With ``or_program``, requests that come from no page at all are also allowed.
     """
-    if scope["method"] not in _SAFE:
+    if scope["method"] not in _SAFE_METHODS:
         is_own = _is_from_own_page(scope)
         if not is_own and not (or_program and is_own is None):
             raise _cross_origin_error()
@@ -105,7 +105,7 @@ def reject_active_content(scope: Scope) -> None:
 
 def refuse_other_pages(scope: Scope) -> None:
     """Reject a sign-in or sign-out triggered by another site. Programs are not restricted."""
-    if scope["method"] not in _SAFE and _is_from_own_page(scope) is False:
+    if scope["method"] not in _SAFE_METHODS and _is_from_own_page(scope) is False:
         raise _cross_origin_error()
 
 
