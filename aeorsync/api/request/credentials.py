@@ -36,7 +36,7 @@ from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 COOKIE_LIFETIME_S: Final = 400 * 86_400
 """The maximum cookie lifetime that browsers allow. The node decides when the session ends."""
 _SAFE_METHODS: Final = ("GET", "HEAD")
-_VISIT: Final = b"document"
+_NAVIGATION_DESTINATION: Final = b"document"
 """Fetch destination of a top-level navigation: a link, a bookmark or the address bar."""
 _ACTIVE_DESTINATIONS: Final = frozenset(
     {b"script", b"style", b"worker", b"sharedworker", b"serviceworker", b"audioworklet"}
@@ -93,7 +93,7 @@ def require_own_page(scope: Scope, *, or_program: bool = False) -> None:
         return
     reject_active_content(scope)
     use = dict(scope["headers"]).get(b"sec-fetch-dest", b"")
-    if _is_from_own_page(scope) is False and use != _VISIT:
+    if _is_from_own_page(scope) is False and use != _NAVIGATION_DESTINATION:
         raise _session_not_valid_error()
 
 
