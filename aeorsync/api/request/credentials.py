@@ -43,7 +43,7 @@ _ACTIVE_DESTINATIONS: Final = frozenset(
 )
 """Fetch destinations that run with a page's privileges. Stored files must never be loaded this
 way. The console's own assets need no authentication."""
-_PORTS: Final = {"http": 80, "https": 443}
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
 DAV: Final = b"/dav/"
@@ -141,7 +141,7 @@ def _is_from_own_page(scope: Scope) -> bool | None:
 def _is_same(origin: SplitResult | None, host: SplitResult | None) -> bool:
     if origin is None or host is None or not origin.hostname:
         return False
-    default_port = _PORTS.get(origin.scheme)
+    default_port = _DEFAULT_PORTS.get(origin.scheme)
     return (origin.hostname, origin.port or default_port) == (host.hostname, host.port or default_port)
 
 
