@@ -74,7 +74,7 @@ from aeorsync.api.public_links import addresses, link_uploads
 from aeorsync.api.queries import queries
 from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
-from aeorsync.api.request.credentials import DAV, challenges, is_forwarded
+from aeorsync.api.request.credentials import DAV_PREFIX, challenges, is_forwarded
 from aeorsync.api.snapshots import (
     forks,
     histories,
@@ -321,7 +321,7 @@ def _raw_path(scope: Scope) -> bytes:
     if path == b"/" and scope["method"] == "POST":
         return b"/operations"
     # Some WebDAV clients fail on a redirect.
-    return DAV if path + b"/" == DAV else path
+    return DAV_PREFIX if path + b"/" == DAV_PREFIX else path
 
 
 def _request_id(scope: Scope) -> bytes:

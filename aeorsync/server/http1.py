@@ -34,7 +34,7 @@ from uvicorn.protocols.http.httptools_impl import (
     RequestResponseCycle,
 )
 
-from aeorsync.api.request.credentials import DAV
+from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.web.problems import BODY_TIMED_OUT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -295,7 +295,7 @@ class BoundedProtocol(HttpToolsProtocol):
         fault = find_head_error(version, self.headers)
         if fault is not None:
             raise _RefusedError(fault)
-        if b"#" in self.url and DAV in self.url:
+        if b"#" in self.url and DAV_PREFIX in self.url:
             # The parser drops the fragment, so a WebDAV DELETE could hit the parent folder.
             raise _RefusedError(_URL_FRAGMENT)
         if version == HTTP_1_0:

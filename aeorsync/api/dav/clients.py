@@ -7,12 +7,12 @@ from blake3 import blake3
 from starlette.responses import Response
 from starlette.types import Scope
 
-from aeorsync.api.request.credentials import DAV
+from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Revisions
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.headers import parse_etags
 
-PATH: Final = DAV.decode() + "{path:path}"
+PATH: Final = DAV_PREFIX.decode() + "{path:path}"
 _WINDOWS: Final = (b"davclnt", b"microsoft-webdav-")
 _REREADING: Final = (b"davfs2/", b"webdavfs/")
 _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}

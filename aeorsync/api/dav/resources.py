@@ -26,7 +26,7 @@ from urllib.parse import quote
 
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN, is_listed
-from aeorsync.api.request.credentials import DAV
+from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.request.etag_headers import Validators
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, not_found_error
@@ -65,7 +65,7 @@ def parse_address(text: str) -> TreePath:
     address = text.strip()
     if not address.startswith("/"):
         address = "/" + address.partition("://")[2].partition("/")[2]
-    prefix = DAV.decode()
+    prefix = DAV_PREFIX.decode()
     if not f"{address}/".startswith(prefix):
         raise BadRequestError(f"the header names nothing below {prefix}: {text[:200]}")
     return parse_dav_path(paths.decode(address[len(prefix) :].encode("latin-1", "replace")))
@@ -74,7 +74,7 @@ def parse_address(text: str) -> TreePath:
 def format_href(path: TreePath, *, is_folder: bool) -> str:
     """Return the absolute path of a URL; that of a folder ends in a slash."""
     end = "/" if is_folder and path != ROOT else ""
-    return DAV.decode() + quote(path[1:]) + end
+    return DAV_PREFIX.decode() + quote(path[1:]) + end
 
 
 def locate(view: View, requested: TreePath, access: Access) -> TreePath:

@@ -15,7 +15,7 @@ the password. Some programs send it only after a challenge. Browsers receive no 
 because they would show a login dialog over the console. A browser that has the password anyway
 adds it to every request, so Basic credentials are checked like a cookie.
 
-*WebDAV clients* support only passwords, and some use a browser's user agent. Under `DAV`, every
+*WebDAV clients* support only passwords, and some use a browser's user agent. Under `DAV_PREFIX`, every
 client therefore receives only the Basic challenge. Pages of other origins may send the password
 there, because every write uses a method that requires a CORS preflight (`api.web.cors`).
 
@@ -46,7 +46,7 @@ way. The console's own assets need no authentication."""
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
-DAV: Final = b"/dav/"
+DAV_PREFIX: Final = b"/dav/"
 """The prefix of WebDAV paths."""
 _TOKEN: Final = (b"www-authenticate", b"Bearer")
 _PASSWORD: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
@@ -184,7 +184,7 @@ def read_password(credentials: bytes) -> str:
 
 def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
     """Return the ``WWW-Authenticate`` headers for a 401 response."""
-    if scope["raw_path"].startswith(DAV):
+    if scope["raw_path"].startswith(DAV_PREFIX):
         return [_PASSWORD]
     agents = [value for name, value in scope["headers"] if name == b"user-agent"]
     is_browser = any(agent.lower().startswith(_BROWSER) for agent in agents)
