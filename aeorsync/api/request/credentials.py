@@ -48,7 +48,7 @@ _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 DAV_PREFIX: Final = b"/dav/"
 """The prefix of WebDAV paths."""
-_TOKEN: Final = (b"www-authenticate", b"Bearer")
+_BEARER_CHALLENGE: Final = (b"www-authenticate", b"Bearer")
 _PASSWORD: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
 _BROWSER: Final = b"mozilla/"
 """The prefix of every browser's user agent."""
@@ -188,7 +188,7 @@ def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
         return [_PASSWORD]
     agents = [value for name, value in scope["headers"] if name == b"user-agent"]
     is_browser = any(agent.lower().startswith(_BROWSER) for agent in agents)
-    return [_TOKEN] if is_browser else [_TOKEN, _PASSWORD]
+    return [_BEARER_CHALLENGE] if is_browser else [_BEARER_CHALLENGE, _PASSWORD]
 
 
 def is_forwarded(scope: Scope) -> bool:
