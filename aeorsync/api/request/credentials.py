@@ -49,7 +49,7 @@ _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 DAV_PREFIX: Final = b"/dav/"
 """The prefix of WebDAV paths."""
 _BEARER_CHALLENGE: Final = (b"www-authenticate", b"Bearer")
-_PASSWORD: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
+_BASIC_CHALLENGE: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
 _BROWSER: Final = b"mozilla/"
 """The prefix of every browser's user agent."""
 
@@ -185,10 +185,10 @@ def read_password(credentials: bytes) -> str:
 def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
     """Return the ``WWW-Authenticate`` headers for a 401 response."""
     if scope["raw_path"].startswith(DAV_PREFIX):
-        return [_PASSWORD]
+        return [_BASIC_CHALLENGE]
     agents = [value for name, value in scope["headers"] if name == b"user-agent"]
     is_browser = any(agent.lower().startswith(_BROWSER) for agent in agents)
-    return [_BEARER_CHALLENGE] if is_browser else [_BEARER_CHALLENGE, _PASSWORD]
+    return [_BEARER_CHALLENGE] if is_browser else [_BEARER_CHALLENGE, _BASIC_CHALLENGE]
 
 
 def is_forwarded(scope: Scope) -> bool:
