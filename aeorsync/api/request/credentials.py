@@ -50,7 +50,7 @@ DAV_PREFIX: Final = b"/dav/"
 """The prefix of WebDAV paths."""
 _BEARER_CHALLENGE: Final = (b"www-authenticate", b"Bearer")
 _BASIC_CHALLENGE: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
-_BROWSER: Final = b"mozilla/"
+_BROWSER_AGENT_PREFIX: Final = b"mozilla/"
 """The prefix of every browser's user agent."""
 
 
@@ -187,7 +187,7 @@ def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
     if scope["raw_path"].startswith(DAV_PREFIX):
         return [_BASIC_CHALLENGE]
     agents = [value for name, value in scope["headers"] if name == b"user-agent"]
-    is_browser = any(agent.lower().startswith(_BROWSER) for agent in agents)
+    is_browser = any(agent.lower().startswith(_BROWSER_AGENT_PREFIX) for agent in agents)
     return [_BEARER_CHALLENGE] if is_browser else [_BEARER_CHALLENGE, _BASIC_CHALLENGE]
 
 
