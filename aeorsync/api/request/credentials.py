@@ -56,7 +56,7 @@ _BROWSER_AGENT_PREFIX: Final = b"mozilla/"
 
 MAX_HOSTS = 50
 _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([\w.-]{1,253}))(?::[0-9]*)?\Z", re.ASCII)
-_FROM = FROM_HEADER.lower().encode()
+_FROM_HEADER_NAME = FROM_HEADER.lower().encode()
 _RUN = RUN_HEADER.lower().encode()
 _CERTIFICATE = CERTIFICATE_HEADER.lower().encode()
 _RUN_FORM = re.compile(r"[0-9a-f]{1,16}\Z")
@@ -199,7 +199,7 @@ def is_forwarded(scope: Scope) -> bool:
 def caller_id(scope: Scope) -> int | None:
     """Return the node id of the caller, or None if it sent none."""
     for name, value in scope["headers"]:
-        if name == _FROM:
+        if name == _FROM_HEADER_NAME:
             return parse_id(value.decode("latin-1"))
     return None
 
