@@ -57,7 +57,7 @@ _BROWSER_AGENT_PREFIX: Final = b"mozilla/"
 MAX_HOSTS = 50
 _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([\w.-]{1,253}))(?::[0-9]*)?\Z", re.ASCII)
 _FROM_HEADER_NAME = FROM_HEADER.lower().encode()
-_RUN = RUN_HEADER.lower().encode()
+_RUN_HEADER_NAME = RUN_HEADER.lower().encode()
 _CERTIFICATE = CERTIFICATE_HEADER.lower().encode()
 _RUN_FORM = re.compile(r"[0-9a-f]{1,16}\Z")
 _MAX_ID = len(str(1 << 63))
@@ -207,7 +207,7 @@ def caller_id(scope: Scope) -> int | None:
 def caller_run(scope: Scope) -> int | None:
     """Return the run id of the calling node, or None if it sent none."""
     for name, value in scope["headers"]:
-        if name == _RUN:
+        if name == _RUN_HEADER_NAME:
             text = value.decode("latin-1")
             if not _RUN_FORM.match(text):
                 raise BadRequestError("a run is 1 to 16 hex digits")
