@@ -58,7 +58,7 @@ MAX_HOSTS = 50
 _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([\w.-]{1,253}))(?::[0-9]*)?\Z", re.ASCII)
 _FROM_HEADER_NAME = FROM_HEADER.lower().encode()
 _RUN_HEADER_NAME = RUN_HEADER.lower().encode()
-_CERTIFICATE = CERTIFICATE_HEADER.lower().encode()
+_CERTIFICATE_HEADER_NAME = CERTIFICATE_HEADER.lower().encode()
 _RUN_FORM = re.compile(r"[0-9a-f]{1,16}\Z")
 _MAX_ID = len(str(1 << 63))
 
@@ -218,7 +218,7 @@ def caller_run(scope: Scope) -> int | None:
 def caller_certificate(scope: Scope) -> int | None:
     """Return the serial number of the caller's certificate, or None if it sent none."""
     for name, value in scope["headers"]:
-        if name == _CERTIFICATE:
+        if name == _CERTIFICATE_HEADER_NAME:
             return parse_serial(value.decode("latin-1"))
     return None
 
