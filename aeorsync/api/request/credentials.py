@@ -59,7 +59,7 @@ _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([\w.-]{1,253}))(?::[0-9]*)?\Z
 _FROM_HEADER_NAME = FROM_HEADER.lower().encode()
 _RUN_HEADER_NAME = RUN_HEADER.lower().encode()
 _CERTIFICATE_HEADER_NAME = CERTIFICATE_HEADER.lower().encode()
-_RUN_FORM = re.compile(r"[0-9a-f]{1,16}\Z")
+_RUN_ID_PATTERN = re.compile(r"[0-9a-f]{1,16}\Z")
 _MAX_ID = len(str(1 << 63))
 
 
@@ -209,7 +209,7 @@ def caller_run(scope: Scope) -> int | None:
     for name, value in scope["headers"]:
         if name == _RUN_HEADER_NAME:
             text = value.decode("latin-1")
-            if not _RUN_FORM.match(text):
+            if not _RUN_ID_PATTERN.match(text):
                 raise BadRequestError("a run is 1 to 16 hex digits")
             return int(text, 16)
     return None
