@@ -60,7 +60,7 @@ _FROM_HEADER_NAME = FROM_HEADER.lower().encode()
 _RUN_HEADER_NAME = RUN_HEADER.lower().encode()
 _CERTIFICATE_HEADER_NAME = CERTIFICATE_HEADER.lower().encode()
 _RUN_ID_PATTERN = re.compile(r"[0-9a-f]{1,16}\Z")
-_MAX_ID = len(str(1 << 63))
+_MAX_NODE_ID_DIGITS = len(str(1 << 63))
 
 
 def format_cookie(scope: Scope, token: str) -> str:
@@ -235,7 +235,7 @@ def parse_id(text: str) -> int:
     """Parse a node id, raising `BadRequestError` if it is invalid."""
     if (
         not (text.isascii() and text.isdigit())
-        or len(text) > _MAX_ID
+        or len(text) > _MAX_NODE_ID_DIGITS
         or not 0 < int(text) < 1 << 63
     ):
         raise BadRequestError("a node id is a number")
