@@ -289,7 +289,7 @@ class _Sender:
         self._is_url_secret = query_token(scope["query_string"]) is not None
         if self._is_url_secret:
             self._fields.append((b"referrer-policy", b"no-referrer"))
-        elif credentials.find_token(scope) is not None:
+        elif credentials.find_cookie_token(scope) is not None:
             self._fields.append(_BY_COOKIE)
 
     async def __call__(self, message: Message) -> None:

@@ -171,7 +171,7 @@ class Authenticator:
         Raises:
             UnauthorizedError: There is no such cookie, or its session has ended.
         """
-        text = credentials.find_token(scope) if self._has_console else None
+        text = credentials.find_cookie_token(scope) if self._has_console else None
         if text is None:
             raise _no_bearer_error()
         token = RefreshToken.parse(text)

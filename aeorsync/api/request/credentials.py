@@ -70,7 +70,7 @@ def format_cookie(scope: Scope, token: str) -> str:
     return f"{name}={token}; Path=/; Max-Age={lifetime}; HttpOnly; SameSite=Strict{secure}"
 
 
-def find_token(scope: Scope) -> str | None:
+def find_cookie_token(scope: Scope) -> str | None:
     """Return the token in the cookie of a request; None if there is none."""
     for field, value in scope["headers"]:
         if field == b"cookie":
