@@ -150,7 +150,7 @@ class Authenticator:
         return caller
 
     async def _authenticate_guest(self, scope: Scope) -> Caller:
-        credentials.refuse_other_pages(scope)
+        credentials.reject_cross_origin(scope)
         if self.node.is_open:
             return _ROOT
         try:

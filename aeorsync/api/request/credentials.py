@@ -103,7 +103,7 @@ def reject_active_content(scope: Scope) -> None:
         raise _session_not_valid_error()
 
 
-def refuse_other_pages(scope: Scope) -> None:
+def reject_cross_origin(scope: Scope) -> None:
     """Reject a sign-in or sign-out triggered by another site. Programs are not restricted."""
     if scope["method"] not in _SAFE_METHODS and _is_from_own_page(scope) is False:
         raise _cross_origin_error()
