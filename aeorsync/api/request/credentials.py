@@ -135,10 +135,10 @@ def _is_from_own_page(scope: Scope) -> bool | None:
     origin = fields.get(b"origin")
     if origin is None:
         return None
-    return _is_same(_split(origin), _split(b"//" + fields.get(b"host", b"")))
+    return _is_same_origin(_split(origin), _split(b"//" + fields.get(b"host", b"")))
 
 
-def _is_same(origin: SplitResult | None, host: SplitResult | None) -> bool:
+def _is_same_origin(origin: SplitResult | None, host: SplitResult | None) -> bool:
     if origin is None or host is None or not origin.hostname:
         return False
     default_port = _DEFAULT_PORTS.get(origin.scheme)
