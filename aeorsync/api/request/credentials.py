@@ -135,7 +135,7 @@ def _is_from_own_page(scope: Scope) -> bool | None:
     origin = fields.get(b"origin")
     if origin is None:
         return None
-    return _is_same_origin(_split(origin), _split(b"//" + fields.get(b"host", b"")))
+    return _is_same_origin(_split_url(origin), _split_url(b"//" + fields.get(b"host", b"")))
 
 
 def _is_same_origin(origin: SplitResult | None, host: SplitResult | None) -> bool:
@@ -145,7 +145,7 @@ def _is_same_origin(origin: SplitResult | None, host: SplitResult | None) -> boo
     return (origin.hostname, origin.port or default_port) == (host.hostname, host.port or default_port)
 
 
-def _split(url: bytes) -> SplitResult | None:
+def _split_url(url: bytes) -> SplitResult | None:
     try:
         parts = urlsplit(url.decode("latin-1"))
         _ = parts.port
@@ -161,7 +161,7 @@ def _scheme(scope: Scope) -> str:
 
 
 def _cookie_name(scope: Scope) -> str:
-    parts = _split(b"//" + dict(scope["headers"]).get(b"host", b""))
+    parts = _split_url(b"//" + dict(scope["headers"]).get(b"host", b""))
     port = None if parts is None else parts.port
     prefix = "__Host-" if _scheme(scope) == "https" else ""
     return f"{prefix}aeorsync-{port}" if port else f"{prefix}aeorsync"
