@@ -74,7 +74,7 @@ from aeorsync.api.public_links import addresses, link_uploads
 from aeorsync.api.queries import queries
 from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
-from aeorsync.api.request.credentials import DAV_PREFIX, challenges, is_forwarded
+from aeorsync.api.request.credentials import DAV_PREFIX, auth_challenges, is_forwarded
 from aeorsync.api.snapshots import (
     forks,
     histories,
@@ -298,7 +298,7 @@ class _Sender:
             self._count(message["status"])
             if not is_forwarded(self._scope):  # otherwise the forwarding process adds them
                 if message["status"] == UnauthorizedError.status:
-                    self._fields += challenges(self._scope)
+                    self._fields += auth_challenges(self._scope)
                 headers = message["headers"]
                 caching = _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE
                 headers = [field for field in headers if field[0] != _CACHING]

@@ -182,7 +182,7 @@ def read_password(credentials: bytes) -> str:
     return password.decode("latin-1")
 
 
-def challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
+def auth_challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
     """Return the ``WWW-Authenticate`` headers for a 401 response."""
     if scope["raw_path"].startswith(DAV_PREFIX):
         return [_BASIC_CHALLENGE]
