@@ -5,7 +5,7 @@ With ``/sync/cycles``, peers report the cycles that they ran with this node, and
 
 import msgspec
 
-from aeorsync.api.request.credentials import caller_id, caller_run
+from aeorsync.api.request.credentials import caller_node_id, caller_run
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.on_demand import TriggerReport
@@ -83,7 +83,7 @@ async def record_cycles(call: Call) -> Json[CyclesNoted]:
 
     The caller also reports how far it has replicated this node's changes.
     """
-    request, peer = await call.body(CyclesTold), caller_id(call.request.scope)
+    request, peer = await call.body(CyclesTold), caller_node_id(call.request.scope)
     if peer is None:
         raise BadRequestError(f"{FROM_HEADER} must name the node that ran the cycles")
     link = call.node.member.links.by_node_id(peer)

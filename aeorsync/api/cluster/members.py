@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.credentials import caller_id, parse_id
+from aeorsync.api.request.credentials import caller_node_id, parse_id
 from aeorsync.api.request.paging import BY_NAME, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
@@ -116,7 +116,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
     A node that has left requests its own removal from another node.
     """
     node_id = parse_id(call.request.path_params["node_id"])
-    if not (call.caller.is_peer and caller_id(call.request.scope) == node_id):
+    if not (call.caller.is_peer and caller_node_id(call.request.scope) == node_id):
         permissions.require_person(call, "cannot remove a node")
     node = call.node
     if node_id == node.member.node_id:
@@ -131,14 +131,14 @@ async def remove_member(call: Call) -> Json[MemberState]:
 
 async def admit_caller(call: Call) -> None:
     """Record the calling node as a member, before it gets any data."""
-    node_id = caller_id(call.request.scope)
+    node_id = caller_node_id(call.request.scope)
     if call.caller.is_peer and node_id is not None:
         await call.node.member.roster.admit(node_id)
 
 
 def note_pull(call: Call) -> None:
     """Record that the calling node pulls from this one, so that nothing has to be pushed to it."""
-    node_id = caller_id(call.request.scope)
+    node_id = caller_node_id(call.request.scope)
     if call.caller.is_peer and node_id is not None and LOOK_HEADER not in call.request.headers:
         call.node.member.links.note_pull(node_id)
 
@@ -147,7 +147,7 @@ def scope_of_caller(call: Call) -> PeerScope:
     """Return the paths that the calling node receives. Other callers receive all paths."""
     if not (call.caller.is_peer and call.is_from_node):
         return ALL
-    return call.node.member.links.scope_for(caller_id(call.request.scope))
+    return call.node.member.links.scope_for(caller_node_id(call.request.scope))
 
 
 async def require_not_away(call: Call) -> None:
@@ -158,7 +158,7 @@ async def require_not_away(call: Call) -> None:
     if LOOK_HEADER in call.request.headers:
         return
     member = call.node.member
-    node_id = caller_id(call.request.scope) if call.caller.is_peer else None
+    node_id = caller_node_id(call.request.scope) if call.caller.is_peer else None
     try:
         await member.absence.require_may_sync(for_node=node_id is not None)
     except AwayError:

@@ -33,7 +33,7 @@ from uuid import UUID
 from starlette.types import Scope
 
 from aeorsync.api.request import credentials
-from aeorsync.api.request.credentials import caller_certificate, caller_id, caller_run, record_host
+from aeorsync.api.request.credentials import caller_certificate, caller_node_id, caller_run, record_host
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access
 from aeorsync.core.auth import access as rules
@@ -115,7 +115,7 @@ class Authenticator:
         caller = await self._authenticate(scope, access)
         if caller.is_root and scope.get("scheme") == "https":
             record_host(scope, self.node.called)
-        node_id = caller_id(scope) if caller.is_peer else None
+        node_id = caller_node_id(scope) if caller.is_peer else None
         if node_id is not None:
             roster = self.node.member.roster
             roster.revocations.reject_if_revoked(node_id, caller_certificate(scope))

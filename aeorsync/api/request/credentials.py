@@ -196,7 +196,7 @@ def is_forwarded(scope: Scope) -> bool:
     return "is_forwarded" in scope
 
 
-def caller_id(scope: Scope) -> int | None:
+def caller_node_id(scope: Scope) -> int | None:
     """Return the node id of the caller, or None if it sent none."""
     for name, value in scope["headers"]:
         if name == _FROM_HEADER_NAME:
