@@ -5,7 +5,7 @@ With ``/sync/cycles``, peers report the cycles that they ran with this node, and
 
 import msgspec
 
-from aeorsync.api.request.credentials import caller_node_id, caller_run
+from aeorsync.api.request.credentials import caller_node_id, caller_run_id
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.on_demand import TriggerReport
@@ -91,6 +91,6 @@ async def record_cycles(call: Call) -> Json[CyclesNoted]:
     if request.cycles:
         await bridge.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
     if request.taken is not None and call.caller.is_peer:
-        run = caller_run(call.request.scope) or 0
+        run = caller_run_id(call.request.scope) or 0
         await call.node.member.guarantees.acknowledged(peer, request.taken, run)
     return json_response(CyclesNoted(len(request.cycles)))

@@ -33,7 +33,7 @@ from uuid import UUID
 from starlette.types import Scope
 
 from aeorsync.api.request import credentials
-from aeorsync.api.request.credentials import caller_certificate, caller_node_id, caller_run, record_host
+from aeorsync.api.request.credentials import caller_certificate, caller_node_id, caller_run_id, record_host
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access
 from aeorsync.core.auth import access as rules
@@ -120,7 +120,7 @@ class Authenticator:
             roster = self.node.member.roster
             roster.revocations.reject_if_revoked(node_id, caller_certificate(scope))
             await roster.refuse_removed(node_id)
-            run = caller_run(scope)
+            run = caller_run_id(scope)
             if run is not None:
                 roster.twins.record_request(node_id, run)
             # An open event stream is rechecked periodically even if its client is frozen.

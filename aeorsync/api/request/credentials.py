@@ -204,7 +204,7 @@ def caller_node_id(scope: Scope) -> int | None:
     return None
 
 
-def caller_run(scope: Scope) -> int | None:
+def caller_run_id(scope: Scope) -> int | None:
     """Return the run id of the calling node, or None if it sent none."""
     for name, value in scope["headers"]:
         if name == _RUN_HEADER_NAME:
