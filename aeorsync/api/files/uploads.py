@@ -82,7 +82,7 @@ CONDITIONS = (
         "header",
     ),
     Parameter(
-        etag_headers.BASE,
+        etag_headers.BASE_HEADER,
         {"type": "string"},
         "ETag of the version that was edited. Any later version is kept as a conflict.",
         "header",

@@ -37,7 +37,7 @@ from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, Tags
 from aeorsync.wire.dates import parse_date, print_date
 from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
-BASE = "X-AeorSync-Base"
+BASE_HEADER = "X-AeorSync-Base"
 _NAMES = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
 
 Headers = Mapping[bytes, bytes]
@@ -120,8 +120,8 @@ def _base(node: Node, path: TreePath, field: bytes | None) -> Vector | None:
     if field is None:
         return None
     if not field:
-        raise BadRequestError(f"{BASE} must be one ETag")
-    return base(node, path, field.decode("latin-1"), BASE)
+        raise BadRequestError(f"{BASE_HEADER} must be one ETag")
+    return base(node, path, field.decode("latin-1"), BASE_HEADER)
 
 
 def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
