@@ -38,7 +38,7 @@ from aeorsync.wire.dates import parse_date, print_date
 from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
 BASE_HEADER = "X-AeorSync-Base"
-_NAMES = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
+_WRITE_CONDITION_HEADERS = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
 
 Headers = Mapping[bytes, bytes]
 """Request headers by lowercase name."""
@@ -94,7 +94,7 @@ def etag(node: Node, path: TreePath, entry: Entry) -> str:
 
 def conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
     """Return the conditions in the headers of a write."""
-    if not any(name in headers for name in _NAMES):
+    if not any(name in headers for name in _WRITE_CONDITION_HEADERS):
         return NO_CONDITIONS
     return Conditions(
         if_match=_tags(node, path, headers.get(b"if-match")),
