@@ -422,7 +422,7 @@ async def _commit_decision(
 ) -> Json[T]:
     path = call.path
     permissions.require(call, path, Op.UPDATE, no_conflict(path).message)
-    tags = etag_headers.conditions(call.node, path, call.headers()).if_match
+    tags = etag_headers.write_conditions(call.node, path, call.headers()).if_match
 
     def operation(draft: Draft) -> DecisionResult:
         entry = draft.entry(to_key(path))

@@ -100,7 +100,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
     path, is_folder = call.path, call.raw_path.endswith("/")
     permissions.require(call, path, Op.DELETE)
     recursive = Query.from_call(call).flag("recursive")
-    conditions = etag_headers.conditions(call.node, path, call.headers())
+    conditions = etag_headers.write_conditions(call.node, path, call.headers())
     ready = await prepare_delete(call, path, conditions, recursive=recursive, is_folder=is_folder)
 
     def make_reply(done: tuple[Kind, list[Kept]]) -> Json[DeletedReply]:
@@ -168,7 +168,7 @@ async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
         return await json_patch.merge(call)
     path, is_folder = call.path, call.raw_path.endswith("/")
     permissions.require(call, path, Op.UPDATE)
-    conditions = etag_headers.conditions(call.node, path, headers)
+    conditions = etag_headers.write_conditions(call.node, path, headers)
     request = await call.body(RenameRequest, limits.MAX_RENAME_JSON)
     if not request.to:
         raise BadRequestError("to must name the new path")

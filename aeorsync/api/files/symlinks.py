@@ -60,7 +60,7 @@ async def put(call: Call) -> Json[LinkReply]:
     """Create a symlink or change its target."""
     path = call.path
     permissions.require_any(call, path, (Op.CREATE, Op.UPDATE))
-    conditions = etag_headers.conditions(call.node, path, call.headers())
+    conditions = etag_headers.write_conditions(call.node, path, call.headers())
     target = (await call.body(LinkRequest)).target
     link = operations.LinkState(target, check_target(path, target))
 
@@ -106,7 +106,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
     """Delete a symlink, but not its target."""
     path = call.path
     permissions.require(call, path, Op.DELETE, _no_symlink(path).message)
-    conditions = etag_headers.conditions(call.node, path, call.headers())
+    conditions = etag_headers.write_conditions(call.node, path, call.headers())
 
     def operation(draft: Draft) -> None:
         sight = draft.live(path)

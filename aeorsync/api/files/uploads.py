@@ -135,7 +135,7 @@ class UploadRequest:
         mtime = headers.get(b"x-aeorsync-mtime")
         return cls(
             path=path,
-            conditions=etag_headers.conditions(call.node, path, headers),
+            conditions=etag_headers.write_conditions(call.node, path, headers),
             content_type=headers.get(b"content-type"),
             executable=None if mode is None else parse_mode(mode.decode("latin-1")),
             restricted_mode_bits=0 if mode is None else parse_closed(mode.decode("latin-1")),

@@ -92,7 +92,7 @@ def etag(node: Node, path: TreePath, entry: Entry) -> str:
     return _format_etag(node, path, entry.context)
 
 
-def conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
+def write_conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
     """Return the conditions in the headers of a write."""
     if not any(name in headers for name in _WRITE_CONDITION_HEADERS):
         return NO_CONDITIONS

@@ -122,7 +122,7 @@ class MomentReply(msgspec.Struct, frozen=True):
 def precondition_check(call: Call) -> Callable[[Draft], object]:
     """Return a check that rejects a change if the request's conditional headers fail."""
     path, headers = call.path, call.headers()
-    conditions = etag_headers.conditions(call.node, path, headers)
+    conditions = etag_headers.write_conditions(call.node, path, headers)
     if conditions == NO_CONDITIONS:
         return lambda _: None
     return lambda draft: check(draft, path, conditions)
