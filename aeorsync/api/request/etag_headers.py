@@ -97,8 +97,8 @@ def write_conditions(node: Node, path: TreePath, headers: Headers) -> Conditions
     if not any(name in headers for name in _WRITE_CONDITION_HEADERS):
         return NO_CONDITIONS
     return Conditions(
-        if_match=_tags(node, path, headers.get(b"if-match")),
-        if_none_match=_tags(node, path, headers.get(b"if-none-match")),
+        if_match=_read_etag_list(node, path, headers.get(b"if-match")),
+        if_none_match=_read_etag_list(node, path, headers.get(b"if-none-match")),
         base=_base(node, path, headers.get(b"x-aeorsync-base")),
         # The date is ignored if an ETag is also given, because the ETag is more precise.
         unchanged_since=None
@@ -107,7 +107,7 @@ def write_conditions(node: Node, path: TreePath, headers: Headers) -> Conditions
     )
 
 
-def _tags(node: Node, path: TreePath, field: bytes | None) -> Tags:
+def _read_etag_list(node: Node, path: TreePath, field: bytes | None) -> Tags:
     if field is None:
         return None
     listed = parse_etags(field.decode("latin-1"))
