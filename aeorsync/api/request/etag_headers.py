@@ -99,7 +99,7 @@ def write_conditions(node: Node, path: TreePath, headers: Headers) -> Conditions
     return Conditions(
         if_match=_read_etag_list(node, path, headers.get(b"if-match")),
         if_none_match=_read_etag_list(node, path, headers.get(b"if-none-match")),
-        base=_base(node, path, headers.get(b"x-aeorsync-base")),
+        base=_read_base_header(node, path, headers.get(b"x-aeorsync-base")),
         # The date is ignored if an ETag is also given, because the ETag is more precise.
         unchanged_since=None
         if b"if-match" in headers
@@ -116,7 +116,7 @@ def _read_etag_list(node: Node, path: TreePath, field: bytes | None) -> Tags:
     return tuple(etags.read_etag(node.seal_secret, path, text) for text in listed.names())
 
 
-def _base(node: Node, path: TreePath, field: bytes | None) -> Vector | None:
+def _read_base_header(node: Node, path: TreePath, field: bytes | None) -> Vector | None:
     if field is None:
         return None
     if not field:
