@@ -369,7 +369,7 @@ def _origins(node: Node, request: CommitRequest) -> list[Origin]:
             if source is not None:
                 sources.add(source)
                 with suppress(BadRequestError):  # without a valid base, the move is not trusted
-                    base = etag_headers.base(node, source, item.base or "")
+                    base = etag_headers.base_vector(node, source, item.base or "")
             found[path] = Origin(path, source, base)
     return list(found.values())
 
@@ -388,7 +388,7 @@ def _path_and_base(
         path = _parsed(item.path)
         if not caller.access.is_everything and not any(caller.access.may(path, op) for op in ops):
             raise not_found_error(path)
-        return path, None if item.base is None else etag_headers.base(node, path, item.base)
+        return path, None if item.base is None else etag_headers.base_vector(node, path, item.base)
     except AeorError as error:
         error.details.setdefault("path", item.path)
         raise

@@ -33,7 +33,7 @@ from itertools import chain
 
 from aeorsync.api.cluster.members import require_not_away
 from aeorsync.api.request import permissions
-from aeorsync.api.request.etag_headers import base
+from aeorsync.api.request.etag_headers import base_vector
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Revisions, Routes, json_response
 from aeorsync.cluster.feed import is_wanted
@@ -298,7 +298,7 @@ def _verify_held_version(
     incarnation, _, number = held.version.partition("-")
     try:
         dot = int(incarnation, 16), int(number, 16)
-        vector = base(node, path, held.etag)
+        vector = base_vector(node, path, held.etag)
     except (ValueError, BadRequestError):
         return None
     is_right = held.version == f"{dot[0]:x}-{dot[1]:x}" and max(dot) < 1 << _BITS

@@ -121,10 +121,10 @@ def _read_base_header(node: Node, path: TreePath, field: bytes | None) -> Vector
         return None
     if not field:
         raise BadRequestError(f"{BASE_HEADER} must be one ETag")
-    return base(node, path, field.decode("latin-1"), BASE_HEADER)
+    return base_vector(node, path, field.decode("latin-1"), BASE_HEADER)
 
 
-def base(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
+def base_vector(node: Node, path: TreePath, text: str, name: str = "base") -> Vector:
     """Return the versions that a client had seen, decoded from one quoted ETag.
 
     An empty ETag or string means that the client had seen no version. ``name`` is the field name
