@@ -24,7 +24,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
-from aeorsync.api.request.paging import ROWS, Paging, key_of, limit_rows, page_response
+from aeorsync.api.request.paging import DEFAULT_PAGE_SIZE, Paging, key_of, limit_rows, page_response
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.files import MAX_SORTED_KEYS_BYTES
 from aeorsync.api.state.node import Node
@@ -130,7 +130,7 @@ class _Page:
     @classmethod
     def read(cls, request: QueryRequest) -> "_Page":
         """Parse the sort and pagination fields of a request."""
-        limit = ROWS if request.limit is None else request.limit
+        limit = DEFAULT_PAGE_SIZE if request.limit is None else request.limit
         if limit < 1:
             raise BadRequestError("limit must be a whole number of at least 1")
         is_descending = request.order == "desc"

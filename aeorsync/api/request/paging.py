@@ -28,7 +28,7 @@ from aeorsync.wire.limits import MAX_PAGE
 T = TypeVar("T")
 L = TypeVar("L", bound="ListReply | list[Any]")
 
-ROWS: Final = 1000
+DEFAULT_PAGE_SIZE: Final = 1000
 """The page size if the client sets no limit."""
 AFTER: Final = Parameter(
     "after",
@@ -55,7 +55,7 @@ class Paging:
     limit: int
 
     @classmethod
-    def read(cls, query: Query, rows: int = ROWS, max_rows: int = MAX_PAGE) -> Self:
+    def read(cls, query: Query, rows: int = DEFAULT_PAGE_SIZE, max_rows: int = MAX_PAGE) -> Self:
         """Parse the parameters. The limit defaults to ``rows`` and is capped at ``max_rows``."""
         limit = query.integer("limit", 1) or rows
         return cls(query.text("after") or "", min(limit, max_rows))
