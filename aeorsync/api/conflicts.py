@@ -19,7 +19,7 @@ import msgspec
 
 from aeorsync.api.past_versions import require_contents, retained_versions, with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.paging import BY_NAME, Paging
+from aeorsync.api.request.paging import PAGING_PARAMETERS, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import VERSION_ID
 from aeorsync.api.state.chunk_access import identity_of
@@ -94,7 +94,7 @@ routes = Routes()
 # Listing
 
 
-@routes.add("GET", "/sync/conflicts", access=Access.USER, parameters=BY_NAME)
+@routes.add("GET", "/sync/conflicts", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)

@@ -40,7 +40,7 @@ from aeorsync.api.accounts.replies import (
     UserName,
     UserNames,
 )
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
@@ -111,14 +111,14 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
     )
 
 
-@routes.add("GET", "/auth/keys", access=Access.USER, parameters=BY_NAME)
+@routes.add("GET", "/auth/keys", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
     """List the caller's API keys, including revoked keys."""
     reply = await bridge.run(_list, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
-@routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=BY_NAME)
+@routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_names(call: Call) -> Json[UserNames]:
     """List the users for whom the caller may create keys."""
     names = await bridge.run(usernames, call.node.accounts)
@@ -201,7 +201,7 @@ def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
     )
 
 
-@routes.add("GET", "/auth/keys/admin", parameters=BY_NAME)
+@routes.add("GET", "/auth/keys/admin", parameters=PAGING_PARAMETERS)
 async def list_all_keys(call: Call) -> Json[KeysReply]:
     """List the API keys of all users."""
     reply = await bridge.run(_list_all, call.node, call.caller, link_base_url(call))

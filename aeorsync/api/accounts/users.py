@@ -15,7 +15,7 @@ from aeorsync.api.accounts.replies import (
     UserRequest,
     UsersReply,
 )
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.core.auth.api_keys import read_rules
@@ -65,7 +65,7 @@ async def make_user(call: Call) -> Json[UserReply]:
     )
 
 
-@routes.add("GET", "/system/users", parameters=BY_NAME)
+@routes.add("GET", "/system/users", parameters=PAGING_PARAMETERS)
 async def list_users(call: Call) -> Json[UsersReply]:
     """List the users."""
     reply = UsersReply(await bridge.run(_replies, call.node))

@@ -8,7 +8,7 @@ from starlette.responses import Response
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -64,7 +64,7 @@ async def show_authority(call: Call) -> Response:
     return Response(authority.certificate, media_type=MEDIA)
 
 
-@routes.add("GET", "/sync/certificates", parameters=BY_NAME)
+@routes.add("GET", "/sync/certificates", parameters=PAGING_PARAMETERS)
 async def list_certificates(call: Call) -> Json[CertificatesReply]:
     """List the certificates of the members."""
     node = call.node

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.api.request import etag_headers
-from aeorsync.api.request.paging import BY_NAME, Paging
+from aeorsync.api.request.paging import PAGING_PARAMETERS, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
@@ -57,7 +57,7 @@ class DivergedReply(msgspec.Struct, frozen=True):
     next: str | None = None
 
 
-@routes.add("GET", "/sync/diverged", parameters=BY_NAME)
+@routes.add("GET", "/sync/diverged", parameters=PAGING_PARAMETERS)
 async def list_diverged(call: Call) -> Json[DivergedReply]:
     """List local changes that are not replicated because this node may not write there."""
     node = call.node

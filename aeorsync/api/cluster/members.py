@@ -10,7 +10,7 @@ import msgspec
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_node_id, parse_id
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -93,7 +93,7 @@ class MembersReply(ListReply, frozen=True):
     items: list[MemberState]
 
 
-@routes.add("GET", "/sync/members", parameters=BY_NAME)
+@routes.add("GET", "/sync/members", parameters=PAGING_PARAMETERS)
 async def list_members(call: Call) -> Json[MembersReply]:
     """List the members of the cluster."""
     node = call.node

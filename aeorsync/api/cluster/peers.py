@@ -13,7 +13,7 @@ from aeorsync import __version__
 from aeorsync.api.cluster.peer_filters import with_stored_paths
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, NO_STORE, Call, Json, Parameter, Routes, json_response
@@ -86,7 +86,7 @@ class JoinRecord(msgspec.Struct, frozen=True):
     key_id: str | None
 
 
-@routes.add("GET", "/sync/peers", parameters=BY_NAME)
+@routes.add("GET", "/sync/peers", parameters=PAGING_PARAMETERS)
 async def list_peers(call: Call) -> Json[PeersReply]:
     """List the peer connections."""
     return list_response(call, PeersReply(await peer_states(call.node)), lambda one: one.node_id)

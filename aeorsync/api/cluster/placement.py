@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
@@ -151,7 +151,7 @@ class WorkReply(msgspec.Struct, frozen=True):
     "/sync/placement",
     errors=(NotFoundError,),
     parameters=(
-        *BY_NAME,
+        *PAGING_PARAMETERS,
         Parameter("path", {"type": "string"}, "Report only the placement of this file."),
     ),
 )

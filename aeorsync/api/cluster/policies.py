@@ -8,7 +8,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -113,7 +113,7 @@ class PolicyRemoved(msgspec.Struct, frozen=True):
     path: str
 
 
-@routes.add("GET", "/sync/policies", parameters=BY_NAME)
+@routes.add("GET", "/sync/policies", parameters=PAGING_PARAMETERS)
 async def list_policies(call: Call) -> Json[PoliciesReply]:
     """List the folder policies."""
     policies = call.node.repository.policies

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -186,7 +186,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     )
 
 
-@routes.add("GET", "/system/purges", parameters=BY_NAME)
+@routes.add("GET", "/system/purges", parameters=PAGING_PARAMETERS)
 async def list_purges(call: Call) -> Json[PurgesReply]:
     """List purges and the nodes that have not completed them."""
     node = call.node

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.operations.jobs import Cleaned, GcArgs, ReindexArgs, check_job, clean_up
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
@@ -138,7 +138,7 @@ class CronRemoved(msgspec.Struct, frozen=True):
     deleted: bool
 
 
-@routes.add("GET", "/system/tasks", parameters=BY_NAME)
+@routes.add("GET", "/system/tasks", parameters=PAGING_PARAMETERS)
 async def list_tasks(call: Call) -> Json[TasksReply]:
     """List the tasks, newest first."""
     reply = TasksReply([_to_task_reply(call.node, task) for task in call.node.tasks.all()])
@@ -207,7 +207,7 @@ async def clean(call: Call) -> Json[Cleaned]:
     return json_response(await clean_up(call.node))
 
 
-@routes.add("GET", "/system/cron", parameters=BY_NAME)
+@routes.add("GET", "/system/cron", parameters=PAGING_PARAMETERS)
 async def list_items(call: Call) -> Json[CronListing]:
     """List the scheduled tasks."""
     items = call.node.tasks.schedule.all()

@@ -24,7 +24,7 @@ from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import AUTH_HEADERS, HOME, Visit, authenticate_visit
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
-from aeorsync.api.request.paging import BY_NAME
+from aeorsync.api.request.paging import PAGING_PARAMETERS
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
 from aeorsync.core.auth.public_links import UNTITLED
@@ -47,7 +47,7 @@ _OPEN_PARAMETERS: Final = (
     ),
     Parameter("preview", {"type": "boolean"}, "Return the file for a preview on the page."),
     Parameter("pass", _TEXT, "The token that continues a download that was already counted."),
-    *BY_NAME,
+    *PAGING_PARAMETERS,
     *READ_CONDITIONS,
     *RANGE_HEADERS,
 )

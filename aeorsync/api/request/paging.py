@@ -39,7 +39,7 @@ AFTER: Final = Parameter(
 LIMIT: Final = Parameter(
     "limit", {"type": "integer", "minimum": 1}, "Maximum number of entries to return."
 )
-BY_NAME: Final = (AFTER, LIMIT)
+PAGING_PARAMETERS: Final = (AFTER, LIMIT)
 
 
 def key_of(text: str) -> bytes:

@@ -10,7 +10,7 @@ from functools import partial
 import msgspec
 
 from aeorsync.api.request import permissions
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.snapshots import commit_alone
 from aeorsync.api.state.node import Node
@@ -105,7 +105,7 @@ async def make_fork(call: Call) -> Json[ForkReply]:
     return await commit_alone(call, operation, lambda made: json_response(made, 201))
 
 
-@routes.add("GET", "/versions/forks", access=Access.USER, parameters=BY_NAME)
+@routes.add("GET", "/versions/forks", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_forks(call: Call) -> Json[ForksReply]:
     """List the forks, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from aeorsync.api.request.paging import BY_NAME, Paging
+from aeorsync.api.request.paging import PAGING_PARAMETERS, Paging
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.revision import find_fork, find_snapshot
 from aeorsync.api.state.node import Node
@@ -44,7 +44,7 @@ class ChangesSinceReply(msgspec.Struct, frozen=True):
     "GET",
     "/versions/snapshots/{id_or_name}/changes",
     errors=(NotFoundError, ConflictError),
-    parameters=BY_NAME,
+    parameters=PAGING_PARAMETERS,
 )
 async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     """List the changes since a snapshot."""
@@ -57,7 +57,7 @@ async def show_changes(call: Call) -> Json[ChangesSinceReply]:
     "GET",
     "/versions/forks/{name}/changes",
     errors=(NotFoundError, ConflictError),
-    parameters=BY_NAME,
+    parameters=PAGING_PARAMETERS,
 )
 async def show_changes_of_fork(call: Call) -> Json[ChangesSinceReply]:
     """List the changes in a fork."""

@@ -16,7 +16,7 @@ from starlette.responses import Response
 
 from aeorsync.api.past_versions import require_contents, retained_versions
 from aeorsync.api.request import permissions, revision
-from aeorsync.api.request.paging import BY_NAME, list_response
+from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.restores import (
     MomentReply,
@@ -212,7 +212,7 @@ async def make_snapshot(call: Call) -> Json[SnapshotReply]:
     return await commit_alone(call, making, make_reply)
 
 
-@routes.add("GET", "/versions/snapshots", access=Access.USER, parameters=BY_NAME)
+@routes.add("GET", "/versions/snapshots", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     """List snapshots, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)
