@@ -29,7 +29,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.bodies.sending import stream_in_threads
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.paging import AFTER, Paging, key_of, limit_rows, page_response
+from aeorsync.api.request.paging import AFTER, Paging, tree_key_of, limit_rows, page_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.chunk_access import identity_of
@@ -301,7 +301,7 @@ def _start(folder: TreePath, after: str) -> bytes:
         if not paths.is_inside(TreePath(after), folder):
             raise BadRequestError(f"after is not a path in {folder}")
         after = _relative_path(folder, TreePath(after))
-    return key_of(f"{folder}/{after}") if after.strip("/") else b""
+    return tree_key_of(f"{folder}/{after}") if after.strip("/") else b""
 
 
 def _relative_path(folder: TreePath, path: TreePath) -> str:

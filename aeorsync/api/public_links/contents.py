@@ -25,7 +25,7 @@ from aeorsync.api.files.listing import HIDDEN, Options
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, not_shared_error
-from aeorsync.api.request.paging import Paging, key_of
+from aeorsync.api.request.paging import Paging, tree_key_of
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import Json, json_response, walk_response
 from aeorsync.core import paths
@@ -143,7 +143,7 @@ def _list(visit: Visit) -> SharedReply:
 def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[SharedItem]:
     """Yield the visible entries of a folder that sort after a name."""
     figures = cache(partial(_FolderTotals.of, view, visit, folder))
-    for child in view.children(folder, after=key_of(f"{folder}/{after}") if after else b""):
+    for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
         raise_if_cancelled()
         visit.call.share.reserve(_ROW_COST)
         item = _visible_item(view, visit, child, figures)

@@ -24,7 +24,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
-from aeorsync.api.request.paging import DEFAULT_PAGE_SIZE, Paging, key_of, limit_rows, page_response
+from aeorsync.api.request.paging import DEFAULT_PAGE_SIZE, Paging, tree_key_of, limit_rows, page_response
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.files import MAX_SORTED_KEYS_BYTES
 from aeorsync.api.state.node import Node
@@ -141,7 +141,7 @@ class _Page:
                 raise BadRequestError(
                     "after must be the value of next from a response to the same query"
                 )
-            after = _encode_sort_number(int(cursor[1] or 0)) + key_of(cursor[2])
+            after = _encode_sort_number(int(cursor[1] or 0)) + tree_key_of(cursor[2])
         return cls(request.sort, is_descending, min(limit, MAX_PAGE), after)
 
     @property

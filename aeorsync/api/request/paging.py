@@ -42,7 +42,7 @@ LIMIT: Final = Parameter(
 PAGING_PARAMETERS: Final = (AFTER, LIMIT)
 
 
-def key_of(text: str) -> bytes:
+def tree_key_of(text: str) -> bytes:
     """Return the tree key of a path, even if the text is not a valid path."""
     return text.strip("/").replace("/", "\0").encode()
 
@@ -63,7 +63,7 @@ class Paging:
     @property
     def key(self) -> bytes:
         """The tree key after which the page starts, for listings whose names are paths."""
-        return key_of(self.after)
+        return tree_key_of(self.after)
 
     def take_page(self, rows: Iterator[T], name: Callable[[T], str]) -> tuple[list[T], str | None]:
         """Return the rows of the page and the cursor for the next page, if there is one."""
