@@ -23,7 +23,7 @@ IGNORED_PARAMETERS: Final = re.compile(
 )
 """Parameters that programs add to any URL. They are ignored."""
 MAX_PARAMETERS = 1000
-_WHOLE = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
+_INTEGER_PATTERN = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
 # `requests` sends Python booleans capitalized.
 _FLAGS = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
 
@@ -93,7 +93,7 @@ class Query:
         text = self.text(name)
         if not text:
             return default
-        if not _WHOLE.match(text) or int(text) < minimum:
+        if not _INTEGER_PATTERN.match(text) or int(text) < minimum:
             raise BadRequestError(f"{name} must be a whole number of at least {minimum}")
         return int(text)
 
