@@ -25,7 +25,7 @@ IGNORED_PARAMETERS: Final = re.compile(
 MAX_PARAMETERS = 1000
 _INTEGER_PATTERN = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
 # `requests` sends Python booleans capitalized.
-_FLAGS = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
+_BOOLEAN_VALUES = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
 
 
 _ANYWHERE: Final = frozenset({"token"})
@@ -84,9 +84,9 @@ class Query:
         text = self.text(name)
         if text is None:
             return False
-        if text not in _FLAGS:
+        if text not in _BOOLEAN_VALUES:
             raise BadRequestError(f"{name} must be true or false")
-        return _FLAGS[text]
+        return _BOOLEAN_VALUES[text]
 
     def integer(self, name: str, minimum: int, default: int | None = None) -> int | None:
         """Return an integer of at least ``minimum``, or the default if it is missing or empty."""
