@@ -28,7 +28,7 @@ _INTEGER_PATTERN = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
 _BOOLEAN_VALUES = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
 
 
-_ANYWHERE: Final = frozenset({"token"})
+_GLOBAL_PARAMETERS: Final = frozenset({"token"})
 _REVISIONS: Final = frozenset({"snapshot", "version", "fork"})
 """Parameters that select a revision. `api.request.revision` rejects them with a specific error."""
 _EMPTY_BODIES: Final = frozenset({b"", b"{}", b"[]", b"null"})
@@ -121,7 +121,7 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
 def _parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
-    return _ANYWHERE.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISIONS)
+    return _GLOBAL_PARAMETERS.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISIONS)
 
 
 async def _check_no_body(call: Call, endpoint: Endpoint) -> None:
