@@ -29,7 +29,7 @@ _BOOLEAN_VALUES = {"true": True, "True": True, "1": True, "false": False, "False
 
 
 _GLOBAL_PARAMETERS: Final = frozenset({"token"})
-_REVISIONS: Final = frozenset({"snapshot", "version", "fork"})
+_REVISION_PARAMETERS: Final = frozenset({"snapshot", "version", "fork"})
 """Parameters that select a revision. `api.request.revision` rejects them with a specific error."""
 _EMPTY_BODIES: Final = frozenset({b"", b"{}", b"[]", b"null"})
 _WITHOUT_BODY: Final = frozenset({"GET", "HEAD"})
@@ -121,7 +121,7 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
 def _parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
-    return _GLOBAL_PARAMETERS.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISIONS)
+    return _GLOBAL_PARAMETERS.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISION_PARAMETERS)
 
 
 async def _check_no_body(call: Call, endpoint: Endpoint) -> None:
