@@ -32,7 +32,7 @@ _GLOBAL_PARAMETERS: Final = frozenset({"token"})
 _REVISION_PARAMETERS: Final = frozenset({"snapshot", "version", "fork"})
 """Parameters that select a revision. `api.request.revision` rejects them with a specific error."""
 _EMPTY_BODIES: Final = frozenset({b"", b"{}", b"[]", b"null"})
-_WITHOUT_BODY: Final = frozenset({"GET", "HEAD"})
+_METHODS_WITHOUT_BODY: Final = frozenset({"GET", "HEAD"})
 
 
 class Query:
@@ -114,7 +114,7 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
     if raw and not endpoint.is_watched and not call.is_from_node:
         Query(raw).check(_parameters(endpoint))
     reads_body = endpoint.request is not None or endpoint.takes_bytes
-    if not reads_body and endpoint.method not in _WITHOUT_BODY and not call.is_from_node:
+    if not reads_body and endpoint.method not in _METHODS_WITHOUT_BODY and not call.is_from_node:
         await _check_no_body(call, endpoint)
 
 
