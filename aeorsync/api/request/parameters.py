@@ -112,13 +112,13 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
     """
     raw: bytes = call.request.scope["query_string"]
     if raw and not endpoint.is_watched and not call.is_from_node:
-        Query(raw).check(_parameters(endpoint))
+        Query(raw).check(_accepted_parameters(endpoint))
     reads_body = endpoint.request is not None or endpoint.takes_bytes
     if not reads_body and endpoint.method not in _METHODS_WITHOUT_BODY and not call.is_from_node:
         await _check_no_body(call, endpoint)
 
 
-def _parameters(endpoint: Endpoint) -> frozenset[str]:
+def _accepted_parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
     return _GLOBAL_PARAMETERS.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISION_PARAMETERS)
