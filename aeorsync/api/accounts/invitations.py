@@ -135,7 +135,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         if not caller.is_root:
             raise DeniedError("only root without rules invites a node, which gets all keys")
     else:
-        permissions.require_enter(call, path)
+        permissions.require_folder_access(call, path)
     terms = InvitationTerms(
         path=path,
         may_write=request.may_write,

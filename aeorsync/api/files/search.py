@@ -119,7 +119,7 @@ async def search(call: Call) -> Json[SearchReply]:
     index = _index(call.node)
     query = Query.from_call(call)
     folder = paths.parse(query.text("in") or "/")
-    permissions.require_enter(call, folder)
+    permissions.require_folder_access(call, folder)
     if folder != paths.ROOT:
         await bridge.run(_refuse_private, call.node, folder)
     search_request = SearchRequest(

@@ -55,7 +55,7 @@ def require_person(call: Call, cannot: str) -> None:
         raise DeniedError(f"a token of scope sync {cannot}; use one of root")
 
 
-def require_enter(call: Call, folder: TreePath) -> None:
+def require_folder_access(call: Call, folder: TreePath) -> None:
     """Reject a caller that may not list a folder."""
     if not call.caller.access.may_enter(folder):
         raise not_found_error(folder)
