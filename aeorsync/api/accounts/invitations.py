@@ -131,7 +131,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         raise ConflictError("auth is disabled here, so nobody needs a key")
     path, user_id = paths.parse(request.path), new_key_owner(caller, request.user_id)
     if request.is_for_node:
-        permissions.require_person(call, "cannot invite a node")
+        permissions.reject_peer(call, "cannot invite a node")
         if not caller.is_root:
             raise DeniedError("only root without rules invites a node, which gets all keys")
     else:

@@ -41,7 +41,7 @@ class AbsenceReply(msgspec.Struct, frozen=True):
 )
 async def decide(call: Call) -> Json[AbsenceReply]:
     """Delete or keep the files that other nodes deleted while this node was offline."""
-    permissions.require_person(call, "cannot decide this")
+    permissions.reject_peer(call, "cannot decide this")
     request = await call.body(AbsenceRequest)
     member = call.node.member
     deletes = request.files == "delete"

@@ -85,7 +85,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
 )
 async def revoke(call: Call) -> Json[CertificateState]:
     """Revoke a member's certificate, which excludes the member until it has a new key."""
-    permissions.require_person(call, "cannot revoke a certificate")
+    permissions.reject_peer(call, "cannot revoke a certificate")
     node_id, node = parse_id(call.request.path_params["node_id"]), call.node
     if node_id == node.member.node_id:
         raise ConflictError("a node cannot revoke its own certificate; use another node")

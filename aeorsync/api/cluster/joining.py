@@ -21,7 +21,7 @@ async def join_another(call: Call) -> Json[JoiningReply]:
 
 def joiner_of(call: Call) -> ClusterJoiner:
     """Return the service that joins clusters, after checking that the caller is no peer."""
-    permissions.require_person(call, "cannot make a node join")
+    permissions.reject_peer(call, "cannot make a node join")
     if call.node.joiner is None:
         raise UnavailableError("this node cannot join another cluster while it runs")
     return call.node.joiner

@@ -117,7 +117,7 @@ async def remove_member(call: Call) -> Json[MemberState]:
     """
     node_id = parse_id(call.request.path_params["node_id"])
     if not (call.caller.is_peer and caller_node_id(call.request.scope) == node_id):
-        permissions.require_person(call, "cannot remove a node")
+        permissions.reject_peer(call, "cannot remove a node")
     node = call.node
     if node_id == node.member.node_id:
         told = await node.member.leaving.request_removal()

@@ -31,7 +31,7 @@ class OrphansReply(msgspec.Struct, frozen=True):
 @routes.add("GET", "/sync/members/{node_id}/orphans", errors=(NotFoundError,))
 async def show_orphans(call: Call) -> Json[OrphansReply]:
     """Report what would be orphaned if a node left now."""
-    permissions.require_person(call, "cannot list the orphans of a node")
+    permissions.reject_peer(call, "cannot list the orphans of a node")
     node, node_id = call.node, parse_id(call.request.path_params["node_id"])
     member = node.member
     if node_id not in {member.node_id, *await member.roster.present()}:

@@ -170,7 +170,7 @@ async def remove_peer(call: Call) -> Json[RemovedReply]:
 async def join_cluster(call: Call) -> Json[JoinReply]:
     """Admit a node to the cluster. The node receives the signing key and becomes a peer."""
     node = call.node
-    permissions.require_person(call, "cannot join")
+    permissions.reject_peer(call, "cannot join")
     address = call.request.client.host if call.request.client is not None else "unknown"
     for window in node.limits.joins:
         window.count_attempt(address, node.wall.monotonic())

@@ -42,7 +42,7 @@ async def show_leaving(call: Call) -> Json[LeavingState]:
 @routes.add("PUT", "/sync/leaving", errors=(ConflictError,), parameters=(IDEMPOTENCY_KEY,))
 async def leave(call: Call) -> Json[LeavingState]:
     """Start leaving the cluster. Other nodes fetch all data that only this node has."""
-    permissions.require_person(call, "cannot make a node leave")
+    permissions.reject_peer(call, "cannot make a node leave")
     await call.node.member.leaving.begin(call.intent)
     return json_response(call.node.member.leaving.state)
 
@@ -50,7 +50,7 @@ async def leave(call: Call) -> Json[LeavingState]:
 @routes.add("DELETE", "/sync/leaving", parameters=(IDEMPOTENCY_KEY,))
 async def stay(call: Call) -> Json[LeavingState]:
     """Cancel leaving the cluster."""
-    permissions.require_person(call, "cannot make a node stay")
+    permissions.reject_peer(call, "cannot make a node stay")
     await call.node.member.leaving.stay(call.intent)
     return json_response(call.node.member.leaving.state)
 

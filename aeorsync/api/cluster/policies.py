@@ -132,7 +132,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
 )
 async def change_policy(call: Call) -> Json[PolicyState]:
     """Set a folder's policy on all nodes."""
-    permissions.require_person(call, "cannot change policies")
+    permissions.reject_peer(call, "cannot change policies")
     request = await call.body(PolicyRequest)
     folder = parse_folder(request.path)
     nodes = await _nodes(call)
@@ -169,7 +169,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
 )
 async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     """Remove a folder's policy, so that the policies of its parents apply."""
-    permissions.require_person(call, "cannot change policies")
+    permissions.reject_peer(call, "cannot change policies")
     text = Query.from_call(call).text("path")
     if not text:
         raise BadRequestError("specify the folder: ?path=/photos")

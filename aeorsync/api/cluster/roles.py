@@ -49,7 +49,7 @@ class RoleState(msgspec.Struct, frozen=True):
 )
 async def change_role(call: Call) -> Json[RoleState]:
     """Set the role of a node."""
-    permissions.require_person(call, "cannot change roles")
+    permissions.reject_peer(call, "cannot change roles")
     node_id = parse_id(call.request.path_params["node_id"])
     request = await call.body(RoleRequest)
     fields = ((name, getattr(request, name)) for name in RoleRequest.__struct_fields__)

@@ -46,7 +46,7 @@ def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None 
     raise not_found_error(path) if text is None else NotFoundError(text)
 
 
-def require_person(call: Call, cannot: str) -> None:
+def reject_peer(call: Call, cannot: str) -> None:
     """Reject a peer's request for an action reserved for people, unless auth is disabled.
 
     ``cannot`` is part of the error message, such as "cannot change roles".
