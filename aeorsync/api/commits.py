@@ -127,7 +127,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         checking = partial(to_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
-        step = _CommitOperation(node, permissions.positions_of(call), request, changes, stated)
+        step = _CommitOperation(node, permissions.feed_positions_for(call), request, changes, stated)
         reply = await call.commit(
             lambda by: node.repository.commit(step.run, by), step.stored_response
         )

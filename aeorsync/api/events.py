@@ -93,7 +93,7 @@ class _Filter:
             if kinds is None
             else frozenset(map(_validate_event_type, kinds.split(","))),
             folder=parse(prefix) if prefix else None,
-            positions=permissions.positions_of(call),
+            positions=permissions.feed_positions_for(call),
         )
 
     @property

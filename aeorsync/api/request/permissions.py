@@ -79,7 +79,7 @@ def require_node_access(call: Call) -> None:
         raise DeniedError("Permission denied")
 
 
-def positions_of(call: Call) -> FeedPositions:
+def feed_positions_for(call: Call) -> FeedPositions:
     """Return the encoder of roots, cursors and feed row numbers for the caller."""
     return FeedPositions(call.node.seal_secret, call.caller.access)
 

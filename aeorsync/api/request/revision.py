@@ -54,7 +54,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
         return replace(call, node=in_fork(call.node, found))
     if snapshot or root:
         trees = await bridge.run(
-            _find_past_trees, call.node, snapshot, root, permissions.positions_of(call)
+            _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
         )
         past = PastRevision(call.node.repository, trees)
         return replace(call, node=replace(call.node, tree=past))

@@ -100,7 +100,7 @@ async def make_fork(call: Call) -> Json[ForkReply]:
 
     def operation(repository: Repository, draft: Draft) -> ForkReply:
         fork = snapshots.make_fork(repository, draft, name, request.base or "")
-        return _reply(call.node, fork, permissions.positions_of(call))
+        return _reply(call.node, fork, permissions.feed_positions_for(call))
 
     return await commit_alone(call, operation, lambda made: json_response(made, 201))
 
@@ -111,7 +111,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know(ROOT):
-        found = await bridge.run(_list, call.node, permissions.positions_of(call))
+        found = await bridge.run(_list, call.node, permissions.feed_positions_for(call))
     return list_response(call, ForksReply(found), lambda one: one.id)
 
 

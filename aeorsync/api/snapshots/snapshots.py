@@ -218,7 +218,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     permissions.require_login(call)
     found = []
     if call.caller.access.may_know(ROOT):
-        found = await bridge.run(_list, call.node, permissions.positions_of(call))
+        found = await bridge.run(_list, call.node, permissions.feed_positions_for(call))
     return list_response(call, SnapshotsReply(found), lambda one: one.id)
 
 
