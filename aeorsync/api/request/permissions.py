@@ -84,7 +84,7 @@ def feed_positions_for(call: Call) -> FeedPositions:
     return FeedPositions(call.node.seal_secret, call.caller.access)
 
 
-def readable(call: Call) -> Callable[[TreePath], bool]:
+def read_predicate(call: Call) -> Callable[[TreePath], bool]:
     """Return a predicate for whether the caller may read a path."""
     access = call.caller.access
     if access.is_everything:
