@@ -363,7 +363,7 @@ def is_listed(view: View, row: Child, access: Access) -> bool:
     """Whether a caller with this access may see an entry in the listing of its folder."""
     if access.is_everything:
         return True
-    if not permissions.is_shown(access, row.path, row.kind):
+    if not permissions.is_listed(access, row.path, row.kind):
         return False
     return row.entry is not None or permissions.has_visible_entry(access, view, row.path)
 

@@ -13,7 +13,7 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync.api.files.listing import is_selected, parse_glob
-from aeorsync.api.request.permissions import is_shown
+from aeorsync.api.request.permissions import is_listed
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob, check_match_cost
 from aeorsync.core.merge import visible_versions
@@ -162,6 +162,6 @@ class FileQuery:
     def _is_visible(self, row: Child) -> bool:
         if self.access.is_everything:
             return True
-        return is_shown(self.access, row.path, row.kind) and (
+        return is_listed(self.access, row.path, row.kind) and (
             row.kind == Kind.DIRECTORY or self.access.may(row.path, Op.READ)
         )

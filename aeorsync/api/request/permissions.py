@@ -92,7 +92,7 @@ def read_predicate(call: Call) -> Callable[[TreePath], bool]:
     return lambda path: access.may(path, Op.READ)
 
 
-def is_shown(access: Access, path: TreePath, kind: Kind) -> bool:
+def is_listed(access: Access, path: TreePath, kind: Kind) -> bool:
     """Whether a listing shows an entry to a caller with this access."""
     if access.is_everything:
         return True
