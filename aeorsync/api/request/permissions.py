@@ -114,7 +114,7 @@ def has_visible_entry(access: Access, view: View, folder: TreePath) -> bool:
     return False
 
 
-def shown_flags(access: Access, path: TreePath, kind: Kind) -> str:
+def listed_flags(access: Access, path: TreePath, kind: Kind) -> str:
     """Return the eight permission flags that a listing shows for an entry.
 
     A folder that leads to a permitted path can be read and listed, regardless of its own flags.
