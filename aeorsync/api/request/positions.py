@@ -27,7 +27,7 @@ from aeorsync.storage.store.base import Head
 
 T = TypeVar("T")
 
-_CONTEXT = "aeorsync 2026 places of readers whom rules bind v1"
+_KEY_CONTEXT = "aeorsync 2026 places of readers whom rules bind v1"
 _KEY_SIZE = 64
 _BLOCK, _KEY_BLOCK = 64, 512
 """Padding block sizes in bytes. A position that contains a path uses the second, so that its
@@ -117,7 +117,7 @@ class FeedPositions:
         return padded.rstrip(b"\0")[:-1]
 
     def _key(self) -> bytes:
-        return blake3(self.secret, derive_key_context=_CONTEXT).digest(_KEY_SIZE)
+        return blake3(self.secret, derive_key_context=_KEY_CONTEXT).digest(_KEY_SIZE)
 
 
 def _decode(data: bytes | None, shape: type[T]) -> T | None:
