@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 _KEY_CONTEXT = "aeorsync 2026 places of readers whom rules bind v1"
 _KEY_SIZE = 64
-_PADDING, _KEY_BLOCK = 64, 512
+_PADDING, _PATH_PADDING = 64, 512
 """Padding block sizes in bytes. A position that contains a path uses the second, so that its
 length does not reveal the length of the path."""
 _MAX_TEXT = 32_768
@@ -69,7 +69,7 @@ class FeedPositions:
     def encrypt_position(self, position: FeedPosition) -> str:
         """Encrypt a position in the changes; returns hex digits."""
         return self._encrypt(
-            b"place", _encode(position), _KEY_BLOCK if position.cursor.key else _PADDING
+            b"place", _encode(position), _PATH_PADDING if position.cursor.key else _PADDING
         )
 
     def decrypt_position(self, text: str) -> FeedPosition | None:
