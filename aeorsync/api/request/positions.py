@@ -32,7 +32,7 @@ _KEY_SIZE = 64
 _PADDING, _PATH_PADDING = 64, 512
 """Padding block sizes in bytes. A position that contains a path uses the second, so that its
 length does not reveal the length of the path."""
-_MAX_TEXT = 32_768
+_MAX_TEXT_LENGTH = 32_768
 
 
 class FeedPosition(msgspec.Struct, frozen=True, array_like=True):
@@ -107,7 +107,7 @@ class FeedPositions:
         return AESSIV(self._key()).encrypt(padded, [purpose, self.access.digest]).hex()
 
     def _decrypt(self, purpose: bytes, text: str) -> bytes | None:
-        if not text or len(text) > _MAX_TEXT:
+        if not text or len(text) > _MAX_TEXT_LENGTH:
             return None
         try:
             sealed = bytes.fromhex(text)
