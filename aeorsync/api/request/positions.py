@@ -42,7 +42,7 @@ class FeedPosition(msgspec.Struct, frozen=True, array_like=True):
     exact: bool  # whether the client has exactly one revision, rather than a mix of pages
 
 
-class _Row(msgspec.Struct, frozen=True, array_like=True):
+class _FeedRow(msgspec.Struct, frozen=True, array_like=True):
     """The number of a row of the feed, and the epoch in which it was numbered."""
 
     seq: int
@@ -87,11 +87,11 @@ class FeedPositions:
 
     def encrypt_row(self, seq: int, epoch: int) -> str:
         """Encrypt the number of a row of the feed; returns hex digits."""
-        return self._encrypt(b"row", _encode(_Row(seq, epoch)), 32)
+        return self._encrypt(b"row", _encode(_FeedRow(seq, epoch)), 32)
 
     def decrypt_row(self, text: str) -> tuple[int, int] | None:
         """Decrypt a feed row number and its epoch. Return None if ``text`` is invalid."""
-        row = _decode(self._decrypt(b"row", text), _Row)
+        row = _decode(self._decrypt(b"row", text), _FeedRow)
         return None if row is None else (row.seq, row.epoch)
 
     def seal(self, purpose: bytes, position: object) -> str:
