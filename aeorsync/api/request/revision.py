@@ -35,7 +35,7 @@ from aeorsync.storage.snapshots.snapshots import (
 )
 
 VERSION_ID = re.compile(r"[0-9a-f]{1,16}-[0-9a-f]{1,16}\Z")
-_ROOT = re.compile(r"(?:[0-9a-fA-F]{2})+\Z")
+_ROOT_HASH_PATTERN = re.compile(r"(?:[0-9a-fA-F]{2})+\Z")
 _HASH_DIGITS = 64
 _WORDS = re.compile(rb"(?:\A|&)(?:snapshot|version|fork)=")
 _SEAL = "aeorsync 2026 seal of a fork v1"
@@ -141,7 +141,7 @@ def _named_root(node: Node, text: str, positions: FeedPositions) -> bytes:
 
 def is_root(text: str) -> bool:
     """Whether a string has the form of a root hash."""
-    return _ROOT.match(text) is not None
+    return _ROOT_HASH_PATTERN.match(text) is not None
 
 
 def _root(query: Query) -> str | None:
