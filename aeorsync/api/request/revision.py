@@ -37,14 +37,14 @@ from aeorsync.storage.snapshots.snapshots import (
 VERSION_ID = re.compile(r"[0-9a-f]{1,16}-[0-9a-f]{1,16}\Z")
 _ROOT_HASH_PATTERN = re.compile(r"(?:[0-9a-fA-F]{2})+\Z")
 _HASH_DIGITS = 64
-_WORDS = re.compile(rb"(?:\A|&)(?:snapshot|version|fork)=")
+_REVISION_PARAMETER = re.compile(rb"(?:\A|&)(?:snapshot|version|fork)=")
 _SEAL = "aeorsync 2026 seal of a fork v1"
 
 
 async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     """Return the call with its tree set to the requested revision."""
     raw: bytes = call.request.scope["query_string"]
-    if endpoint.sees is Revisions.UNUSED or not _WORDS.search(raw):
+    if endpoint.sees is Revisions.UNUSED or not _REVISION_PARAMETER.search(raw):
         return call
     query = Query(raw)
     fork, snapshot, root = query.text("fork"), query.text("snapshot"), _root(query)
