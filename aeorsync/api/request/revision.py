@@ -51,7 +51,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     _check_revision_supported(endpoint.sees, query, root)
     if fork:
         found = await bridge.run(find_fork, call.node, fork)
-        return replace(call, node=in_fork(call.node, found))
+        return replace(call, node=node_in_fork(call.node, found))
     if snapshot or root:
         trees = await bridge.run(
             _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
@@ -76,7 +76,7 @@ def _check_revision_supported(served: Revisions, query: Query, root: str | None)
         raise BadRequestError("request a snapshot or a version of the tree, not both")
 
 
-def in_fork(node: Node, fork: Fork) -> Node:
+def node_in_fork(node: Node, fork: Fork) -> Node:
     """Return a copy of the node whose tree is the fork."""
     seal = blake3(node.seal_secret + fork.id.encode(), derive_key_context=_FORK_SECRET_CONTEXT).digest()
     return replace(node, tree=ForkRevision(node.repository, fork), seal_secret=seal)
