@@ -110,7 +110,7 @@ def find_root(
     """
     root = bytes.fromhex(text) if len(text) == _HASH_DIGITS else b""
     if positions is not None and not positions.access.is_everything:
-        root = _named_root(node, text.lower(), positions)
+        root = _unmask_root(node, text.lower(), positions)
     view = node.repository.view()
     if root == view.head.root:
         # Retain the view, because the tree may change before it is read.
@@ -127,7 +127,7 @@ def find_root(
     return root, EMPTY
 
 
-def _named_root(node: Node, text: str, positions: FeedPositions) -> bytes:
+def _unmask_root(node: Node, text: str, positions: FeedPositions) -> bytes:
     """Return the root that the caller knows as ``text``, or empty bytes if there is none.
 
     See `FeedPositions.mask_root`.
