@@ -139,7 +139,7 @@ def _unmask_root(node: Node, text: str, positions: FeedPositions) -> bytes:
     return b""
 
 
-def is_root(text: str) -> bool:
+def is_root_hash(text: str) -> bool:
     """Whether a string has the form of a root hash."""
     return _ROOT_HASH_PATTERN.match(text) is not None
 
@@ -149,7 +149,7 @@ def _root(query: Query) -> str | None:
     text = query.text("version")
     if not text or VERSION_ID.match(text):
         return None
-    if not is_root(text):
+    if not is_root_hash(text):
         raise BadRequestError("version must be the id of a version, or a hash")
     return text
 

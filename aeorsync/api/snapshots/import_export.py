@@ -285,7 +285,7 @@ def _import(node: Node, path: Path, *, system: bool) -> ImportResult:
 async def promote(call: Call) -> Json[HeadReply]:
     """Restore the whole tree to a snapshot, identified by its root hash."""
     root = (Query.from_call(call).text("hash") or "").lower()
-    if not root or not revision.is_root(root):
+    if not root or not revision.is_root_hash(root):
         raise BadRequestError("hash must be the root of a snapshot")
     if root == call.node.repository.head.root.hex():
         return json_response(HeadReply("promoted", root, None, 0))

@@ -328,7 +328,7 @@ async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply
         return await _restore_from(call, path, snapshot.trees, from_snapshot=snapshot.name)
     if revision.VERSION_ID.match(text):
         return await _restore_version(call, path, text)
-    if not revision.is_root(text):
+    if not revision.is_root_hash(text):
         raise BadRequestError("version must be the id of a version, or a hash")
     trees = await bridge.run(revision.find_root, call.node, text)
     return await _restore_from(call, path, trees, from_version=text)
