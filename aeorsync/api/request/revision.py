@@ -47,7 +47,7 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     if endpoint.sees is Revisions.UNUSED or not _REVISION_PARAMETER.search(raw):
         return call
     query = Query(raw)
-    fork, snapshot, root = query.text("fork"), query.text("snapshot"), _root(query)
+    fork, snapshot, root = query.text("fork"), query.text("snapshot"), _requested_root(query)
     _check_revision_supported(endpoint.sees, query, root)
     if fork:
         found = await bridge.run(find_fork, call.node, fork)
@@ -144,7 +144,7 @@ def is_root_hash(text: str) -> bool:
     return _ROOT_HASH_PATTERN.match(text) is not None
 
 
-def _root(query: Query) -> str | None:
+def _requested_root(query: Query) -> str | None:
     """Return the root hash in ``?version=``, or None if it is absent or a file version id."""
     text = query.text("version")
     if not text or VERSION_ID.match(text):
