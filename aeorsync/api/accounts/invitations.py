@@ -52,7 +52,7 @@ from aeorsync.wire.invitations import (
     local_name,
 )
 
-_READS: Final = "-r--l---"
+_READ_FLAGS: Final = "-r--l---"
 _WRITES: Final = "crudl---"
 _NOTHING: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
@@ -316,11 +316,11 @@ def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
 
     The guest may not delete or move the folder itself.
     """
-    flags = _WRITES if terms.may_write else _READS
+    flags = _WRITES if terms.may_write else _READ_FLAGS
     if terms.path == paths.ROOT:
         return (KeyRule("**", flags),)
     (folder, _), (inside, _) = rules_inside(paths.to_names(terms.path), flags)
-    return (KeyRule(inside, flags), KeyRule(folder, _READS), KeyRule("**", _NOTHING))
+    return (KeyRule(inside, flags), KeyRule(folder, _READ_FLAGS), KeyRule("**", _NOTHING))
 
 
 def _name(requested: str) -> str:
