@@ -53,7 +53,7 @@ from aeorsync.wire.invitations import (
 )
 
 _READ_FLAGS: Final = "-r--l---"
-_WRITES: Final = "crudl---"
+_WRITE_FLAGS: Final = "crudl---"
 _NOTHING: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _NODE_LIFE_S: Final = 15 * 60
@@ -316,7 +316,7 @@ def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
 
     The guest may not delete or move the folder itself.
     """
-    flags = _WRITES if terms.may_write else _READ_FLAGS
+    flags = _WRITE_FLAGS if terms.may_write else _READ_FLAGS
     if terms.path == paths.ROOT:
         return (KeyRule("**", flags),)
     (folder, _), (inside, _) = rules_inside(paths.to_names(terms.path), flags)
