@@ -54,7 +54,7 @@ from aeorsync.wire.invitations import (
 
 _READ_FLAGS: Final = "-r--l---"
 _WRITE_FLAGS: Final = "crudl---"
-_NOTHING: Final = "--------"
+_NO_FLAGS: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _NODE_LIFE_S: Final = 15 * 60
 """Lifetime of the token with which a node joins, in seconds."""
@@ -320,7 +320,7 @@ def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
     if terms.path == paths.ROOT:
         return (KeyRule("**", flags),)
     (folder, _), (inside, _) = rules_inside(paths.to_names(terms.path), flags)
-    return (KeyRule(inside, flags), KeyRule(folder, _READ_FLAGS), KeyRule("**", _NOTHING))
+    return (KeyRule(inside, flags), KeyRule(folder, _READ_FLAGS), KeyRule("**", _NO_FLAGS))
 
 
 def _name(requested: str) -> str:
