@@ -56,7 +56,7 @@ _READ_FLAGS: Final = "-r--l---"
 _WRITE_FLAGS: Final = "crudl---"
 _NO_FLAGS: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
-_NODE_LIFE_S: Final = 15 * 60
+_JOIN_TOKEN_LIFETIME_S: Final = 15 * 60
 """Lifetime of the token with which a node joins, in seconds."""
 _UNNAMED: Final = "computer"
 routes = Routes()
@@ -264,7 +264,7 @@ async def admit(node: Node, found: Invitation, guest: Guest, by: str) -> Admissi
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
             token = tokens.mint(
-                node.signing_key, ROOT, issued=now, expires=now + _NODE_LIFE_S, key_id=terms.inviter_key_id
+                node.signing_key, ROOT, issued=now, expires=now + _JOIN_TOKEN_LIFETIME_S, key_id=terms.inviter_key_id
             )
             return Admission(name, token, None)
         text, record = new_key(_record(node, terms, _unused_label(name, keys)))
