@@ -58,7 +58,7 @@ _NO_FLAGS: Final = "--------"
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _JOIN_TOKEN_LIFETIME_S: Final = 15 * 60
 """Lifetime of the token with which a node joins, in seconds."""
-_UNNAMED: Final = "computer"
+_DEFAULT_MACHINE_NAME: Final = "computer"
 routes = Routes()
 
 
@@ -326,7 +326,7 @@ def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
 def _name(requested: str) -> str:
     """Return a printable machine name, short enough to append a number."""
     shown = "".join(letter for letter in requested if letter.isprintable())
-    return shown.strip()[: delegation.MAX_LABEL - 8] or _UNNAMED
+    return shown.strip()[: delegation.MAX_LABEL - 8] or _DEFAULT_MACHINE_NAME
 
 
 def _unused_label(name: str, keys: Iterable[KeyRecord]) -> str:
