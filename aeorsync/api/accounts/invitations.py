@@ -178,7 +178,7 @@ async def show_invitation(call: Call) -> Json[InvitationState]:
     request=HelloRequest,
     errors=(UnauthorizedError, NotFoundError),
 )
-async def greet(call: Call) -> Json[HelloReply]:
+async def begin_code_exchange(call: Call) -> Json[HelloReply]:
     """Start the exchange that proves knowledge of a code without revealing it."""
     request = await call.body(HelloRequest, limits.MAX_LOGIN_JSON)
     found, now = _find_invitation(call), call.node.wall.monotonic()
