@@ -267,7 +267,7 @@ async def admit_guest(node: Node, found: Invitation, guest: Guest, by: str) -> A
                 node.signing_key, ROOT, issued=now, expires=now + _JOIN_TOKEN_LIFETIME_S, key_id=terms.inviter_key_id
             )
             return Admission(name, token, None)
-        text, record = new_key(_record(node, terms, _unused_label(name, keys)))
+        text, record = new_key(_guest_key_record(node, terms, _unused_label(name, keys)))
         by = Intent(author=dots.NOBODY if terms.inviter_key_id is None else dots.mark_of(terms.inviter_key_id))
         adding = await bridge.run(node.accounts.add, record, terms.inviter_key_id, by)
         made = await bridge.await_result(adding)
@@ -297,7 +297,7 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
     return [one for one in known if one.usable(now)]
 
 
-def _record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:
+def _guest_key_record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:
     """Return the record of the new key. `new_key` assigns its id."""
     now = node.wall.now_ms()
     return KeyRecord(
