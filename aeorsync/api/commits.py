@@ -127,7 +127,9 @@ async def commit(call: Call) -> Json[CommitReply]:
         checking = partial(to_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
-        step = _CommitOperation(node, permissions.feed_positions_for(call), request, changes, stated)
+        step = _CommitOperation(
+            node, permissions.feed_positions_for(call), request, changes, stated
+        )
         reply = await call.commit(
             lambda by: node.repository.commit(step.run, by), step.stored_response
         )
@@ -233,7 +235,9 @@ class CommitChunks:
                 self.kinds[name] = media_types.type_of_bytes(plain)
 
 
-async def _read_framed_commit(call: Call, share: MemoryReservation, chunks: CommitChunks) -> CommitRequest:
+async def _read_framed_commit(
+    call: Call, share: MemoryReservation, chunks: CommitChunks
+) -> CommitRequest:
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)

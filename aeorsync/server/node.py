@@ -289,7 +289,9 @@ async def _start(
     await BackgroundServices(node, data, settings, srv, supervisor).begin(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
-    supervisor.start("link uses", partial(node.limits.link_usage.flush_periodically, node.record_link_use))
+    supervisor.start(
+        "link uses", partial(node.limits.link_usage.flush_periodically, node.record_link_use)
+    )
     supervisor.start("webdav reads", node.files.dav_reads.run)
     await stack.enter_async_context(
         ClusterPort(node, configured, settings).serving(cluster_listeners)

@@ -136,7 +136,9 @@ async def test_only_root_receives_events_without_a_path(there: Served) -> None:
 async def test_stream_ends_as_soon_as_its_key_is_revoked_expires_or_changes_rules(
     there: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 60.0)  # the feed must end the stream, not the timer
+    monkeypatch.setattr(
+        sse, "ACCESS_CHECK_INTERVAL_S", 60.0
+    )  # the feed must end the stream, not the timer
     for change in ({"is_revoked": True}, {"rules": RULES[1:]}, {"expires_at": 1}):
         key, record = there.here.make_key(rules=RULES)
         async with there.listen("/system/events", key) as stream:

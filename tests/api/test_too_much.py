@@ -115,7 +115,9 @@ def test_body_with_an_excessive_content_length_is_not_read(common: Browser) -> N
 def test_commit_that_can_never_fit_into_memory_gets_413_not_429(
     common: Browser,
 ) -> None:
-    assert caller_limits.MAX_PARSED_BYTES < caller_limits.MEMORY_BUDGET_BYTES // 2, "one caller may hold that much"
+    assert caller_limits.MAX_PARSED_BYTES < caller_limits.MEMORY_BUDGET_BYTES // 2, (
+        "one caller may hold that much"
+    )
     with patch.object(caller_limits, "MAX_PARSED_BYTES", 100_000):
         assert common.status("POST", "/blobs/commit", json={"files": FILES * 10}) == 413
 

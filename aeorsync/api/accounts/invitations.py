@@ -260,15 +260,23 @@ async def admit_guest(node: Node, found: Invitation, guest: Guest, by: str) -> A
 
     async def create_credential() -> Admission:
         keys = await bridge.run(_keys_visible_to_inviter, node, terms)
-        name = _name(guest.name)
+        name = _machine_name(guest.name)
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
             token = tokens.mint(
-                node.signing_key, ROOT, issued=now, expires=now + _JOIN_TOKEN_LIFETIME_S, key_id=terms.inviter_key_id
+                node.signing_key,
+                ROOT,
+                issued=now,
+                expires=now + _JOIN_TOKEN_LIFETIME_S,
+                key_id=terms.inviter_key_id,
             )
             return Admission(name, token, None)
         text, record = new_key(_guest_key_record(node, terms, _unused_label(name, keys)))
-        by = Intent(author=dots.NOBODY if terms.inviter_key_id is None else dots.mark_of(terms.inviter_key_id))
+        by = Intent(
+            author=dots.NOBODY
+            if terms.inviter_key_id is None
+            else dots.mark_of(terms.inviter_key_id)
+        )
         adding = await bridge.run(node.accounts.add, record, terms.inviter_key_id, by)
         made = await bridge.await_result(adding)
         return Admission(made.label or name, text, made)
@@ -323,7 +331,7 @@ def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
     return (KeyRule(inside, flags), KeyRule(folder, _READ_FLAGS), KeyRule("**", _NO_FLAGS))
 
 
-def _name(requested: str) -> str:
+def _machine_name(requested: str) -> str:
     """Return a printable machine name, short enough to append a number."""
     shown = "".join(letter for letter in requested if letter.isprintable())
     return shown.strip()[: delegation.MAX_LABEL - 8] or _DEFAULT_MACHINE_NAME

@@ -101,7 +101,9 @@ async def change_user(call: Call) -> Json[UserReply]:
     )
 
 
-@routes.add("DELETE", "/system/users/{user_id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,))
+@routes.add(
+    "DELETE", "/system/users/{user_id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,)
+)
 async def delete_user(call: Call) -> Json[UserDeleted]:
     """Delete a user, and revoke all their keys."""
     user_id = id_of(call, "user_id")

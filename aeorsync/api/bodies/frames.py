@@ -212,7 +212,9 @@ def chunk_mismatch_error(chunk: StoredChunk, error: CorruptError) -> BadRequestE
     return refusal
 
 
-async def read_frames(call: Call, share: MemoryReservation, max_frame: int) -> AsyncIterator[list[Frame]]:
+async def read_frames(
+    call: Call, share: MemoryReservation, max_frame: int
+) -> AsyncIterator[list[Frame]]:
     """Yield the frames of a request body as they arrive."""
     decoder = Decoder(max_frame)
     unfinished = 0

@@ -89,7 +89,9 @@ async def nodes(call: Call) -> Json[NodesReply] | Response:
         raise DeniedError("tree nodes include the system namespace; set include_system: true")
     head, found = await bridge.run(_read, call.node, names)
     if not names:
-        asyncio.get_running_loop().call_later(HOLD_S + 1, call.node.files.comparison_views.close_expired)
+        asyncio.get_running_loop().call_later(
+            HOLD_S + 1, call.node.files.comparison_views.close_expired
+        )
     if wants_frames(call.request):
         frames = await bridge.run(_frames, call.node, head, found)
         return Response(frames, media_type=FRAMES_TYPE)

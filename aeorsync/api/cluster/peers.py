@@ -16,7 +16,15 @@ from aeorsync.api.request.credentials import base_url
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, NO_STORE, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    IDEMPOTENCY_KEY,
+    NO_STORE,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+)
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.records import LinkRemoval, PeerState
 from aeorsync.core.addresses import parse_address, replace_host
@@ -139,7 +147,11 @@ async def change_peer(call: Call) -> Json[PeerState]:
 
 
 @routes.add(
-    "DELETE", "/sync/peers/{node_id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,), is_local=True
+    "DELETE",
+    "/sync/peers/{node_id}",
+    errors=(NotFoundError,),
+    parameters=(IDEMPOTENCY_KEY,),
+    is_local=True,
 )
 async def remove_peer(call: Call) -> Json[RemovedReply]:
     """Remove a peer connection, on both ends if the peer is reachable."""

@@ -57,7 +57,9 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
 async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
     frames = _frames(call, _CHUNK_FRAME)
-    return json_response(await call.node.push_receiver.receive_chunks(call.node.repository, frames))
+    return json_response(
+        await call.node.push_receiver.receive_chunks(call.node.repository, frames)
+    )
 
 
 async def _frames(call: Call, max_frame: int) -> AsyncIterator[list[Frame]]:

@@ -35,7 +35,15 @@ from aeorsync.api.cluster.members import require_not_away
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import base_vector
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    IDEMPOTENCY_KEY,
+    Access,
+    Call,
+    Json,
+    Revisions,
+    Routes,
+    json_response,
+)
 from aeorsync.cluster.feed import is_wanted
 from aeorsync.cluster.peers.lag import pending_paths
 from aeorsync.core import paths

@@ -68,7 +68,9 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
 async def send_archive(call: Call) -> Response:
     """Download a prepared archive, with the current content of its files."""
     name = call.request.path_params["name"]
-    chosen = call.node.download_selections.find(call.caller.owner, name, call.node.wall.monotonic())
+    chosen = call.node.download_selections.find(
+        call.caller.owner, name, call.node.wall.monotonic()
+    )
     if chosen is None:
         raise NotFoundError("this address is too old, or of another key; choose the files again")
     return await zip_download.archive(call, chosen)

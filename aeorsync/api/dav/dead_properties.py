@@ -100,7 +100,9 @@ class DeadProperties:
             cost = _cost(path, data)
             if old is not None and cost <= old.cost:
                 self._write(path, created, data, old.quota_account)
-            elif self.has_room(cost - (old.cost if old and old.quota_account == self._payer else 0)):
+            elif self.has_room(
+                cost - (old.cost if old and old.quota_account == self._payer else 0)
+            ):
                 self._write(path, created, data, self._payer)
             else:
                 raise _quota_error()
@@ -124,7 +126,9 @@ class DeadProperties:
                 if record.quota_account != _ROOT_PAYER and used > _MOVE_FACTOR * MAX_PER_CALLER:
                     raise _quota_error()
                 if data := self._store.note(_RECORDS.space, record.name):
-                    self._write(_rebased(record, path, to), record.value, data, record.quota_account)
+                    self._write(
+                        _rebased(record, path, to), record.value, data, record.quota_account
+                    )
 
     def finish_move(self, records: Iterable[Record], path: TreePath, to: TreePath) -> None:
         """Give their properties to moved files that got another creation time, as in a save."""

@@ -93,7 +93,11 @@ class Locks:
         """
         met = self._overlapping(path, is_deep=is_deep)
         if is_new and path != ROOT:
-            met += [one.value for one in self._index.entries_at([parent(path)]) if not one.value.is_deep]
+            met += [
+                one.value
+                for one in self._index.entries_at([parent(path)])
+                if not one.value.is_deep
+            ]
         own = self._caller.owner
         shown = {one.token: one for one in met if one.token in tokens and one.holder == own}
         # A client with one of several shared locks may write.
@@ -142,7 +146,9 @@ class Locks:
     def _covering(self, path: TreePath) -> list[Lock]:
         if not self._index.total_cost:
             return []
-        entries = self._index.entries_at({path: None, **dict.fromkeys(ancestors(path)), ROOT: None})
+        entries = self._index.entries_at(
+            {path: None, **dict.fromkeys(ancestors(path)), ROOT: None}
+        )
         return [one.value for one in entries if one.value.covers(path)]
 
     def _overlapping(self, path: TreePath, *, is_deep: bool) -> list[Lock]:

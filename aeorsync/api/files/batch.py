@@ -15,7 +15,15 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.files import changes, trash
 from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    IDEMPOTENCY_KEY,
+    Access,
+    Call,
+    Json,
+    Revisions,
+    Routes,
+    json_response,
+)
 from aeorsync.api.web.steps import IdempotentSteps
 from aeorsync.core import paths
 from aeorsync.errors import AeorError, BadRequestError, TooLargeError

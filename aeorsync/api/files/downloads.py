@@ -301,7 +301,10 @@ def respond_with(
         return json_response(
             link_reply(found.path, version, validators.tag), headers={"ETag": validators.tag}
         )
-    fields = [*validators.response_headers(node.wall.now_ms()), *_entry_fields(node, found, version)]
+    fields = [
+        *validators.response_headers(node.wall.now_ms()),
+        *_entry_fields(node, found, version),
+    ]
     if version.kind == Kind.SYMLINK:
         fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
         return FileResponse(200, [*fields, (b"content-type", b"application/json")])

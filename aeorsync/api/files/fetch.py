@@ -267,7 +267,9 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     return StreamingResponse(stream_in_threads(made), media_type="application/json")
 
 
-def _read(call: Call, share: MemoryReservation, body: bytes) -> tuple[FetchRequest, list[FetchItem]]:
+def _read(
+    call: Call, share: MemoryReservation, body: bytes
+) -> tuple[FetchRequest, list[FetchItem]]:
     share.reserve_for_json(body)
     request = call.parse(body, FetchRequest)
     return request, _items(request)

@@ -104,7 +104,12 @@ async def _try_merge(
 
 
 async def _merged(
-    call: Call, upload: UploadRequest, old: _Original, share: MemoryReservation, patch: bytes, depth: int
+    call: Call,
+    upload: UploadRequest,
+    old: _Original,
+    share: MemoryReservation,
+    patch: bytes,
+    depth: int,
 ) -> Content:
     node, document = call.node, None
     if old.version is not None:

@@ -29,7 +29,7 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.api.bodies.sending import stream_in_threads
 from aeorsync.api.request import etag_headers, permissions
-from aeorsync.api.request.paging import AFTER, Paging, tree_key_of, limit_rows, page_response
+from aeorsync.api.request.paging import AFTER, Paging, limit_rows, page_response, tree_key_of
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.chunk_access import identity_of
@@ -247,7 +247,12 @@ class Options:
 
 
 def list_folder(
-    node: Node, view: View, folder: TreePath, options: Options, access: Access, share: MemoryReservation
+    node: Node,
+    view: View,
+    folder: TreePath,
+    options: Options,
+    access: Access,
+    share: MemoryReservation,
 ) -> Response:
     """Return one page of a folder, filtered by the caller's permissions. Blocking.
 

@@ -317,7 +317,9 @@ def _operation(
     return lambda draft: around(draft, operation)
 
 
-async def _receive(upload: Upload, head: bytes, body: UploadBody, share: MemoryReservation) -> Content:
+async def _receive(
+    upload: Upload, head: bytes, body: UploadBody, share: MemoryReservation
+) -> Content:
     """Store a body as it arrives, in smaller pieces if memory is low.
 
     ``head`` already counts toward the request's memory.

@@ -15,7 +15,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from aeorsync.api.state.node import Node
-from aeorsync.api.state.task_queue import TaskRunner, TaskControl
+from aeorsync.api.state.task_queue import TaskControl, TaskRunner
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.errors import BadRequestError

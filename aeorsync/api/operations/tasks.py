@@ -178,7 +178,11 @@ async def begin_gc(call: Call) -> Json[TaskBegun]:
 
 
 @routes.add(
-    "POST", "/system/tasks/verify", errors=(ConflictError,), parameters=(IDEMPOTENCY_KEY,), is_local=True
+    "POST",
+    "/system/tasks/verify",
+    errors=(ConflictError,),
+    parameters=(IDEMPOTENCY_KEY,),
+    is_local=True,
 )
 async def begin_verify(call: Call) -> Json[TaskBegun]:
     """Check the store for damage in the background and repair it from peers."""
@@ -264,7 +268,11 @@ async def change_item(call: Call) -> Json[CronReply]:
 
 
 @routes.add(
-    "DELETE", "/system/cron/{id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,), is_local=True
+    "DELETE",
+    "/system/cron/{id}",
+    errors=(NotFoundError,),
+    parameters=(IDEMPOTENCY_KEY,),
+    is_local=True,
 )
 async def remove_item(call: Call) -> Json[CronRemoved]:
     """Delete a scheduled task."""

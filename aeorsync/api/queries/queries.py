@@ -24,7 +24,13 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import SHORT, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
-from aeorsync.api.request.paging import DEFAULT_PAGE_SIZE, Paging, tree_key_of, limit_rows, page_response
+from aeorsync.api.request.paging import (
+    DEFAULT_PAGE_SIZE,
+    Paging,
+    limit_rows,
+    page_response,
+    tree_key_of,
+)
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.files import MAX_SORTED_KEYS_BYTES
 from aeorsync.api.state.node import Node
@@ -187,7 +193,9 @@ def _encode_sort_number(value: int) -> bytes:
     return (value + _SIGN).to_bytes(_VALUE, "big")
 
 
-def _page_by_name(node: Node, question: FileQuery, page: _Page, share: MemoryReservation) -> Response:
+def _page_by_name(
+    node: Node, question: FileQuery, page: _Page, share: MemoryReservation
+) -> Response:
     paging = Paging("", page.limit)
     start = page.after[_VALUE:]
 
@@ -203,7 +211,9 @@ def _page_by_name(node: Node, question: FileQuery, page: _Page, share: MemoryRes
         return page_response(node, view, make, page.limit + SHORT, (share, question.access))
 
 
-def _sorted_page(node: Node, question: FileQuery, page: _Page, share: MemoryReservation) -> Listing:
+def _sorted_page(
+    node: Node, question: FileQuery, page: _Page, share: MemoryReservation
+) -> Listing:
     with node.tree.view() as view:
         name = question.digest + page.sort.encode() + view.mark(question.folder)
         keys = page.choose(node.files.sorted_folders.get(name) or [])

@@ -33,7 +33,12 @@ from uuid import UUID
 from starlette.types import Scope
 
 from aeorsync.api.request import credentials
-from aeorsync.api.request.credentials import caller_certificate, caller_node_id, caller_run_id, record_host
+from aeorsync.api.request.credentials import (
+    caller_certificate,
+    caller_node_id,
+    caller_run_id,
+    record_host,
+)
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Access
 from aeorsync.core.auth import access as rules
@@ -188,7 +193,9 @@ class Authenticator:
         ):
             raise UnauthorizedError("You are not signed in any more")
         key_id = session.key_id
-        record, caller = await self._require_valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
+        record, caller = await self._require_valid_key(
+            key_id, lambda: self.node.accounts.by_id(key_id)
+        )
         if is_due(session, now):
             chains.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
@@ -201,7 +208,9 @@ class Authenticator:
             access = EVERYTHING if claims.is_root else NOTHING
             return Caller(claims.subject, claims.is_peer, access=access)
         key_id = claims.key_id
-        record, caller = await self._require_valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
+        record, caller = await self._require_valid_key(
+            key_id, lambda: self.node.accounts.by_id(key_id)
+        )
         if record.user_id != claims.subject or await self._is_logged_out(key_id, claims.chain):
             raise UnauthorizedError("Invalid or expired token")
         is_peer = claims.is_peer and caller.access.is_everything
@@ -232,7 +241,10 @@ class Authenticator:
             # Without its rules, the key would allow everything.
             raise DeniedError("This node cannot apply the rules of this API key")
         return record, Caller(
-            record.user_id, key_id=record.key_id, access=known.access, ancestor_key_id=known.ancestor_key_id
+            record.user_id,
+            key_id=record.key_id,
+            access=known.access,
+            ancestor_key_id=known.ancestor_key_id,
         )
 
     async def _is_logged_out(self, key_id: UUID, session: str | None) -> bool:
@@ -253,8 +265,12 @@ class Authenticator:
         except BadRequestError:
             return _CachedKey(generation, record, None)
         if record is None or access is None:
-            return _CachedKey(generation, None, None)  # a key whose user was deleted counts as revoked
-        return _CachedKey(generation, record, access, self.node.accounts.find_ancestor_key_id(record))
+            return _CachedKey(
+                generation, None, None
+            )  # a key whose user was deleted counts as revoked
+        return _CachedKey(
+            generation, record, access, self.node.accounts.find_ancestor_key_id(record)
+        )
 
     def _verify_token(self, token: str) -> Claims:
         now = self.node.wall.now_ms() // 1000

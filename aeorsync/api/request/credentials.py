@@ -15,9 +15,9 @@ the password. Some programs send it only after a challenge. Browsers receive no 
 because they would show a login dialog over the console. A browser that has the password anyway
 adds it to every request, so Basic credentials are checked like a cookie.
 
-*WebDAV clients* support only passwords, and some use a browser's user agent. Under `DAV_PREFIX`, every
-client therefore receives only the Basic challenge. Pages of other origins may send the password
-there, because every write uses a method that requires a CORS preflight (`api.web.cors`).
+*WebDAV clients* support only passwords, and some use a browser's user agent. Under `DAV_PREFIX`,
+every client therefore receives only the Basic challenge. Pages of other origins may send the
+password there, because every write uses a method that requires a CORS preflight (`api.web.cors`).
 
 *Another node* sends its id, its run id and the serial number of its certificate.
 """
@@ -142,7 +142,10 @@ def _is_same_origin(origin: SplitResult | None, host: SplitResult | None) -> boo
     if origin is None or host is None or not origin.hostname:
         return False
     default_port = _DEFAULT_PORTS.get(origin.scheme)
-    return (origin.hostname, origin.port or default_port) == (host.hostname, host.port or default_port)
+    return (origin.hostname, origin.port or default_port) == (
+        host.hostname,
+        host.port or default_port,
+    )
 
 
 def _split_url(url: bytes) -> SplitResult | None:

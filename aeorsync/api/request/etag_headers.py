@@ -38,7 +38,12 @@ from aeorsync.wire.dates import parse_date, print_date
 from aeorsync.wire.headers import ETags, parse_etags, parse_range, print_etag
 
 BASE_HEADER = "X-AeorSync-Base"
-_WRITE_CONDITION_HEADERS = (b"if-match", b"if-none-match", b"x-aeorsync-base", b"if-unmodified-since")
+_WRITE_CONDITION_HEADERS = (
+    b"if-match",
+    b"if-none-match",
+    b"x-aeorsync-base",
+    b"if-unmodified-since",
+)
 
 Headers = Mapping[bytes, bytes]
 """Request headers by lowercase name."""

@@ -135,7 +135,9 @@ def page_response(
 class _DeferredPage(Response):
     """A response that queues for a long tree walk before it builds its page."""
 
-    def __init__(self, node: Node, make: Callable[[View], object], memory: MemoryReservation) -> None:
+    def __init__(
+        self, node: Node, make: Callable[[View], object], memory: MemoryReservation
+    ) -> None:
         super().__init__()
         self._node = node
         self._build_page = make
@@ -143,7 +145,9 @@ class _DeferredPage(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Wait for a walk slot, build the page, and send it."""
-        reply = await self._node.limits.walks.run(self._build_response, self._memory.owner, receive)
+        reply = await self._node.limits.walks.run(
+            self._build_response, self._memory.owner, receive
+        )
         self._memory.reserve(len(reply.body))
         await reply(scope, receive, send)
 

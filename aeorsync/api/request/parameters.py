@@ -25,7 +25,14 @@ IGNORED_PARAMETERS: Final = re.compile(
 MAX_PARAMETERS = 1000
 _INTEGER_PATTERN = re.compile(r"-?[0-9]{1,16}\Z", re.ASCII)
 # `requests` sends Python booleans capitalized.
-_BOOLEAN_VALUES = {"true": True, "True": True, "1": True, "false": False, "False": False, "0": False}
+_BOOLEAN_VALUES = {
+    "true": True,
+    "True": True,
+    "1": True,
+    "false": False,
+    "False": False,
+    "0": False,
+}
 
 
 _GLOBAL_PARAMETERS: Final = frozenset({"token"})
@@ -121,7 +128,9 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
 def _accepted_parameters(endpoint: Endpoint) -> frozenset[str]:
     """Return the names of the query parameters that an endpoint accepts."""
     own = {one.name for one in endpoint.parameters if one.location == "query"}
-    return _GLOBAL_PARAMETERS.union(own, () if endpoint.sees is Revisions.UNUSED else _REVISION_PARAMETERS)
+    return _GLOBAL_PARAMETERS.union(
+        own, () if endpoint.sees is Revisions.UNUSED else _REVISION_PARAMETERS
+    )
 
 
 async def _check_no_body(call: Call, endpoint: Endpoint) -> None:

@@ -78,7 +78,9 @@ def _check_revision_supported(served: Revisions, query: Query, root: str | None)
 
 def node_in_fork(node: Node, fork: Fork) -> Node:
     """Return a copy of the node whose tree is the fork."""
-    seal = blake3(node.seal_secret + fork.id.encode(), derive_key_context=_FORK_SECRET_CONTEXT).digest()
+    seal = blake3(
+        node.seal_secret + fork.id.encode(), derive_key_context=_FORK_SECRET_CONTEXT
+    ).digest()
     return replace(node, tree=ForkRevision(node.repository, fork), seal_secret=seal)
 
 

@@ -140,7 +140,10 @@ async def promote(call: Call) -> Json[PromotedReply]:
 
 
 @routes.add(
-    "DELETE", "/versions/forks/{name}", errors=(NotFoundError, ConflictError), parameters=(IDEMPOTENCY_KEY,)
+    "DELETE",
+    "/versions/forks/{name}",
+    errors=(NotFoundError, ConflictError),
+    parameters=(IDEMPOTENCY_KEY,),
 )
 async def abandon(call: Call) -> Json[AbandonedReply]:
     """Delete a fork and discard its changes."""

@@ -132,7 +132,9 @@ async def show_history(call: Call) -> Json[HistoryReply]:
     paging = Paging.read(Query.from_call(call), _DEFAULT, _MAX_LIMIT)
     path = call.path
     permissions.require(call, path, Op.READ, _no_history_error(path).message)
-    return json_response(await bridge.run(_show, call, paging, permissions.feed_positions_for(call)))
+    return json_response(
+        await bridge.run(_show, call, paging, permissions.feed_positions_for(call))
+    )
 
 
 def _no_history_error(path: TreePath) -> NotFoundError:

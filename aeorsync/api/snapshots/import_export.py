@@ -24,7 +24,15 @@ from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.snapshots.snapshots import commit_alone, fetch_snapshot
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import ATTACHMENT, IDEMPOTENCY_KEY, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import (
+    ATTACHMENT,
+    IDEMPOTENCY_KEY,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+)
 from aeorsync.cluster.links.link import active_nodes
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Kind, decode_entry
@@ -280,7 +288,10 @@ def _import(node: Node, path: Path, *, system: bool) -> ImportResult:
     "POST",
     "/versions/promote",
     errors=(NotFoundError,),
-    parameters=(IDEMPOTENCY_KEY, Parameter("hash", {"type": "string"}, "Root hash of a snapshot.")),
+    parameters=(
+        IDEMPOTENCY_KEY,
+        Parameter("hash", {"type": "string"}, "Root hash of a snapshot."),
+    ),
 )
 async def promote(call: Call) -> Json[HeadReply]:
     """Restore the whole tree to a snapshot, identified by its root hash."""

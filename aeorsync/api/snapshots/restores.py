@@ -225,7 +225,11 @@ async def restore_at(
             changes = [] if is_all_missing else possible
             # Without the check, clients use this to read history, so they need every difference.
             listed = _in_order([*changes, *unknown]) if is_checked else found
-            rest = [one for one in listed if to_key(one.path) > tree_key_of(after)] if after else listed
+            rest = (
+                [one for one in listed if to_key(one.path) > tree_key_of(after)]
+                if after
+                else listed
+            )
             with node.repository.view() as view:
                 earliest = earliest_time(view, path, when_ms, found, access)
             reply = build_reply(listed, rest, None, limit or _MAX_LISTED)

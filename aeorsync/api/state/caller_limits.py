@@ -109,7 +109,10 @@ class MemoryBudget:
 
     def is_half_used(self, owner: bytes) -> bool:
         """Whether a caller, or all callers, hold so much that new requests should use less."""
-        return self.reserved_by(owner) * 2 > self._max_per_caller or self.available < self._max_per_caller
+        return (
+            self.reserved_by(owner) * 2 > self._max_per_caller
+            or self.available < self._max_per_caller
+        )
 
     def try_reserve(self, owner: bytes, size: int) -> bool:
         """Reserve bytes for a `MemoryReservation`. Return whether enough were available."""
@@ -189,10 +192,10 @@ class MemoryReservation:
 class WalkLimit:
     """Limits concurrent long tree walks and queues the rest. Used on a single event loop.
 
-    A caller that requests many walks delays only itself. `MAX_CONCURRENT_WALKS` run concurrently, plus the first
-    walk of each other caller, up to `MAX_WALKING_CALLERS` in total. Beyond that, callers are served
-    round-robin. A walk is cancelled when its client disconnects. A short walk needs no slot, as
-    long as its caller has only a few of them (`inline_row_limit`).
+    A caller that requests many walks delays only itself. `MAX_CONCURRENT_WALKS` run concurrently,
+    plus the first walk of each other caller, up to `MAX_WALKING_CALLERS` in total. Beyond that,
+    callers are served round-robin. A walk is cancelled when its client disconnects. A short walk
+    needs no slot, as long as its caller has only a few of them (`inline_row_limit`).
     """
 
     def __init__(self) -> None:
@@ -248,7 +251,9 @@ class WalkLimit:
             self._release_slot(owner)
 
     def _has_free_slot(self, owner: bytes) -> bool:
-        return self._running.total() < (MAX_CONCURRENT_WALKS if owner in self._running else MAX_WALKING_CALLERS)
+        return self._running.total() < (
+            MAX_CONCURRENT_WALKS if owner in self._running else MAX_WALKING_CALLERS
+        )
 
     async def _acquire_slot(self, owner: bytes) -> None:
         if self._has_free_slot(owner):
@@ -311,7 +316,9 @@ class RateLimit:
     used name is evicted.
     """
 
-    def __init__(self, limit: int, window_s: float, max_names: int = MAX_RATE_LIMITED_NAMES) -> None:
+    def __init__(
+        self, limit: int, window_s: float, max_names: int = MAX_RATE_LIMITED_NAMES
+    ) -> None:
         self._limit = limit
         self._window_s = window_s
         self._max_names = max_names

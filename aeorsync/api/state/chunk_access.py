@@ -64,7 +64,9 @@ class ChunkAccess:
         async with self._lock_readable_chunks(access) as readable:
             return await bridge.run(readable.find, ids)
 
-    async def filter_committable(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
+    async def filter_committable(
+        self, owner: bytes, access: Access, ids: Collection[bytes]
+    ) -> set[bytes]:
         """Return the given chunks that a caller may commit: readable, or uploaded by it."""
         found = await self.filter_readable(access, ids)
         rest = [name for name in ids if name not in found]

@@ -64,7 +64,9 @@ class Counters:
     """The counters of one node. Updates are cheap and thread-safe."""
 
     def __init__(self) -> None:
-        self.commits = Histogram(_COMMIT_BUCKETS_S)  # durations of commits, until they were durable
+        self.commits = Histogram(
+            _COMMIT_BUCKETS_S
+        )  # durations of commits, until they were durable
         self.changes = 0  # entries that commits changed
         # Series begin at 0, because Prometheus does not see the first increase of a new series.
         # Requests answered, by method and class of status.
@@ -118,7 +120,9 @@ class ScrapeValues:
     # Replication progress of the peers that report it, by node id.
     progress: Mapping[int, PeerProgress]
     waiting_clients: int  # requests whose clients wait until other nodes hold what they wrote
-    cycle_totals: Mapping[tuple[int, Direction], CycleSums]  # totals of sync cycles, by peer and direction
+    cycle_totals: Mapping[
+        tuple[int, Direction], CycleSums
+    ]  # totals of sync cycles, by peer and direction
     sync_health: SyncHealth  # whether the node is in sync with its peers
     waiting: int  # operations that wait for the writer
     streams: int  # event streams that are open

@@ -160,13 +160,21 @@ class Invitations:
     def make(self, terms: InvitationTerms, now: float) -> Invitation:
         """Create a code with the smallest unused number."""
         self._by_number = {
-            number: one for number, one in self._by_number.items() if now < one.until + RETRY_WINDOW_S
+            number: one
+            for number, one in self._by_number.items()
+            if now < one.until + RETRY_WINDOW_S
         }
-        own = [number for number, one in self._by_number.items() if one.terms.inviter_key_id == terms.inviter_key_id]
+        own = [
+            number
+            for number, one in self._by_number.items()
+            if one.terms.inviter_key_id == terms.inviter_key_id
+        ]
         if len(own) >= MAX_CODES_PER_KEY:
             del self._by_number[own[0]]
         number = next(number for number in count(1) if number not in self._by_number)
-        invitation = Invitation(Code(number, draw_words(randomness.below)), terms, now + LIFETIME_S)
+        invitation = Invitation(
+            Code(number, draw_words(randomness.below)), terms, now + LIFETIME_S
+        )
         self._by_number[number] = invitation
         return invitation
 

@@ -48,7 +48,9 @@ class LinkUsageBuffer:
         if now - self._written.get(key.key_id, -_FLUSH_INTERVAL_S) < _FLUSH_INTERVAL_S:
             self._buffer(key, use)
             return False
-        self._written = {name: at for name, at in self._written.items() if now - at < _FLUSH_INTERVAL_S}
+        self._written = {
+            name: at for name, at in self._written.items() if now - at < _FLUSH_INTERVAL_S
+        }
         self._written[key.key_id] = now
         _, before = self._buffered.pop(key.key_id, (key, LinkUse()))
         await self._write(key, before + use, write)

@@ -96,7 +96,12 @@ class TaskQueue:
         self, store: TaskStore, cron: ScheduleStore, wall: WallClock, on_change: StatusCallback
     ) -> None:
         """Start accepting tasks. ``on_change`` is called whenever a task's status changes."""
-        self._task_store, self._schedule_store, self._wall, self._on_change = store, cron, wall, on_change
+        self._task_store, self._schedule_store, self._wall, self._on_change = (
+            store,
+            cron,
+            wall,
+            on_change,
+        )
 
     @property
     def _store_and_clock(self) -> tuple[TaskStore, WallClock]:

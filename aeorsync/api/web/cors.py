@@ -123,7 +123,9 @@ class Cors:
         if not self._allows(request_headers[b"origin"]):
             return _forbidden_response("pages of this origin may not call this node")
         if method not in METHODS or (wanted and not _HEADER_NAME_LIST.fullmatch(wanted)):
-            return _forbidden_response("pages may not call this node with that method, or those headers")
+            return _forbidden_response(
+                "pages may not call this node with that method, or those headers"
+            )
         names = [name.strip() for name in wanted.split(",") if name.strip()]
         known = {name.lower() for name in _ALLOWED_HEADERS}
         sent = [*_ALLOWED_HEADERS, *(name for name in names if name.lower() not in known)]

@@ -150,8 +150,8 @@ class Call:
     async def bytes(self, limit: int, reserve: Callable[[int], object] | None = None) -> bytes:
         """Read the whole body, which may have at most ``limit`` bytes.
 
-        ``reserve`` is called with the length of each piece before the piece is buffered, and raises
-        to reject it. By default, the memory is reserved from `share`.
+        ``reserve`` is called with the length of each piece before the piece is buffered, and
+        raises to reject it. By default, the memory is reserved from `share`.
         """
         content_length = self.request.headers.get("content-length", "")
         if content_length.isdecimal() and int(content_length) > limit:

@@ -55,7 +55,9 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     return found
 
 
-def convert_json(value: object, shape: type[T], prefix: str = "", *, is_lenient: bool = False) -> T:
+def convert_json(
+    value: object, shape: type[T], prefix: str = "", *, is_lenient: bool = False
+) -> T:
     """Convert already parsed JSON to ``shape``. ``prefix`` names the enclosing fields."""
     try:
         return msgspec.convert(value, shape)

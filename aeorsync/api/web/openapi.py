@@ -41,7 +41,9 @@ _MEDIA_TYPE_HEADERS = ("Content-Type", "Accept")
 _MEDIA_TYPE = re.compile(r"application/[a-z0-9.+-]+[a-z0-9]")
 _NOT_MODIFIED = 304
 _BINARY_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "string", "format": "binary"}}
-_OBJECT_CONTENT: Final[dict[str, Any]] = {"schema": {"type": "object", "additionalProperties": True}}
+_OBJECT_CONTENT: Final[dict[str, Any]] = {
+    "schema": {"type": "object", "additionalProperties": True}
+}
 _ANY_MEDIA_TYPE: Final = "*/*"
 _ERROR_HEADERS: Final = {
     "401": "WWW-Authenticate",
@@ -96,7 +98,10 @@ def build_document(table: Iterable[Endpoint]) -> Json:
     """Return the OpenAPI document of a table."""
     rows = [row for row in table if row.is_described]
     requests = {row.request for row in rows} - {None}
-    response_types = {Problem, *(kind for row in rows for kind in (*_response_types(row), *row.parts))}
+    response_types = {
+        Problem,
+        *(kind for row in rows for kind in (*_response_types(row), *row.parts)),
+    }
     by_type, components = build_schemas(requests, response_types)
     routes: Json = {}
     for row in rows:
@@ -122,7 +127,9 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
         "security": [] if row.access in {Access.OPEN, Access.GUEST} else _SECURITY,
     }
     parameters = [_path_parameter(name) for name in _SEGMENT.findall(row.path)]
-    parameters += [_parameter(one) for one in row.parameters if one.name not in _MEDIA_TYPE_HEADERS]
+    parameters += [
+        _parameter(one) for one in row.parameters if one.name not in _MEDIA_TYPE_HEADERS
+    ]
     if parameters:
         operation["parameters"] = parameters
     content: Json = {}
@@ -237,10 +244,14 @@ def build_schemas(
     """Return the schema of each type, and the components that the schemas refer to by name."""
     kinds = sorted({*requests, *response_types}, key=str)
     found, components = msgspec.json.schema_components(kinds, ref_template=_REF)
-    request_structs = {one.cls for kind in requests for one in _nested_structs(inspect.type_info(kind))}
+    request_structs = {
+        one.cls for kind in requests for one in _nested_structs(inspect.type_info(kind))
+    }
     for kind in kinds:
         for one in _nested_structs(inspect.type_info(kind)):
-            _complete_schema(components[one.cls.__name__], one, is_request=one.cls in request_structs)
+            _complete_schema(
+                components[one.cls.__name__], one, is_request=one.cls in request_structs
+            )
     return dict(zip(kinds, found, strict=True)), components
 
 

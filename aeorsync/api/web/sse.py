@@ -55,7 +55,9 @@ class EventStream(EventSourceResponse):
     """Sends the events of a generator, and closes it as soon as the stream ends."""
 
     def __init__(self, events: AsyncGenerator[bytes, None], keepalive_s: float = 0) -> None:
-        super().__init__(events, headers={PULSE: str(keepalive_s)} if keepalive_s else None, ping=0)
+        super().__init__(
+            events, headers={PULSE: str(keepalive_s)} if keepalive_s else None, ping=0
+        )
         del self.headers["Connection"]  # the server decides whether the connection stays
 
 
@@ -109,7 +111,9 @@ class StreamWatcher:
         self._next_check = 0.0  # the key may have expired or been revoked before the stream began
         self._next_heartbeat = self._round_to_slot(now + HEARTBEAT_INTERVAL_S)
         self._keepalive_s = keepalive_interval(call)
-        self._next_keepalive = self._round_to_slot(now + self._keepalive_s) if self._keepalive_s else inf
+        self._next_keepalive = (
+            self._round_to_slot(now + self._keepalive_s) if self._keepalive_s else inf
+        )
 
     def _round_to_slot(self, when: float) -> float:
         """Round a deadline to the nearest timer slot, in event loop time."""
@@ -134,9 +138,15 @@ class StreamWatcher:
                 return None
         heartbeat = keepalive = None
         if now >= self._next_heartbeat:
-            heartbeat, self._next_heartbeat = self._make_heartbeat(now - self._next_heartbeat), self._round_to_slot(now + HEARTBEAT_INTERVAL_S)
+            heartbeat, self._next_heartbeat = (
+                self._make_heartbeat(now - self._next_heartbeat),
+                self._round_to_slot(now + HEARTBEAT_INTERVAL_S),
+            )
         if now >= self._next_keepalive:
-            keepalive, self._next_keepalive = KEEPALIVE_COMMENT, self._round_to_slot(now + self._keepalive_s)
+            keepalive, self._next_keepalive = (
+                KEEPALIVE_COMMENT,
+                self._round_to_slot(now + self._keepalive_s),
+            )
         return StreamWakeup(batch, heartbeat, keepalive)
 
     async def may_send(self) -> bool:

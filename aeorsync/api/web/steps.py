@@ -49,7 +49,9 @@ class IdempotentSteps(Generic[T]):
             return key.seal(stored, randomness.token_bytes(NONCE_SIZE))
 
         to_store = StoredResponse(key.name, record, lambda old: key.open(old, now_ms) is not None)
-        return call.node.tree.commit(operation, msgspec.structs.replace(call.intent, answer=to_store))
+        return call.node.tree.commit(
+            operation, msgspec.structs.replace(call.intent, answer=to_store)
+        )
 
     def replay(self, label: str) -> "Future[T]":
         """Return a finished step's result through a commit, so replication can be awaited."""

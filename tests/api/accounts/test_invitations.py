@@ -11,7 +11,12 @@ import httpx
 import pytest
 
 from aeorsync.api.accounts import invitations
-from aeorsync.api.state.invitations import LIFETIME_S, MAX_CODES_PER_KEY, RETRY_WINDOW_S, MAX_WRONG_ATTEMPTS
+from aeorsync.api.state.invitations import (
+    LIFETIME_S,
+    MAX_CODES_PER_KEY,
+    MAX_WRONG_ATTEMPTS,
+    RETRY_WINDOW_S,
+)
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
 from aeorsync.core.auth.codes import Code

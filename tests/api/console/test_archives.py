@@ -5,7 +5,12 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.state.chosen_paths import LIFETIME_S, MAX_TOTAL_BYTES, MAX_BYTES_PER_CALLER, DownloadSelections
+from aeorsync.api.state.chosen_paths import (
+    LIFETIME_S,
+    MAX_BYTES_PER_CALLER,
+    MAX_TOTAL_BYTES,
+    DownloadSelections,
+)
 from aeorsync.errors import OverloadedError
 from tests.api.conftest import Browser
 from tests.support.repositories import put_many

@@ -11,10 +11,10 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Message
 
 from aeorsync.api.state.caller_limits import (
-    MAX_WALKING_CALLERS,
-    MIN_INLINE_ROWS,
-    MAX_WALKS_PER_CALLER,
     MAX_CONCURRENT_WALKS,
+    MAX_WALKING_CALLERS,
+    MAX_WALKS_PER_CALLER,
+    MIN_INLINE_ROWS,
     MemoryBudget,
     RateLimit,
     WalkLimit,
@@ -92,7 +92,9 @@ async def test_walks_of_one_caller_do_not_block_another_caller() -> None:
 
 async def test_number_of_concurrently_walking_callers_is_limited() -> None:
     limit, gate = WalkLimit(), threading.Event()
-    first = [await begun(limit, b"%d" % number, gate.wait) for number in range(MAX_WALKING_CALLERS)]
+    first = [
+        await begun(limit, b"%d" % number, gate.wait) for number in range(MAX_WALKING_CALLERS)
+    ]
     last = await begun(limit, b"last", gate.is_set)
     await asyncio.to_thread(gate.set)
     assert await last
