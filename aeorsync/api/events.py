@@ -40,7 +40,7 @@ from aeorsync.api.operations.stats import recent_stats
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
-from aeorsync.api.state.bulletins import LinksUsed, TransientEvent
+from aeorsync.api.state.transient_events import LinksUsed, TransientEvent
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
     KEEPALIVE_HEADER,

@@ -28,8 +28,8 @@ from aeorsync.api.accounts.public_links import link_state
 from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import credentials
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.bulletins import LINKS_USED, LinksUsed, LinkUsed
 from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.state.transient_events import LINKS_USED, LinksUsed, LinkUsed
 from aeorsync.api.web.endpoint import Call, Parameter
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access

@@ -10,7 +10,6 @@ from uuid import UUID
 
 from starlette.types import Scope
 
-from aeorsync.api.state.bulletins import TransientEvents
 from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.chosen_paths import DownloadSelections
@@ -19,6 +18,7 @@ from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.sign_in_links import SignInLinks
 from aeorsync.api.state.task_queue import TaskQueue
+from aeorsync.api.state.transient_events import TransientEvents
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.push import PushReceiver
