@@ -30,9 +30,9 @@ from aeorsync.adapters.aeordb.peers import AeordbPeers
 from aeorsync.adapters.dnsplane.port import ClusterPort, with_changes
 from aeorsync.api.console.links import first_link
 from aeorsync.api.snapshots.import_export import remove_unfinished_imports
-from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import FileServices
+from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.node import Node, PublicLinkSettings
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings

@@ -31,8 +31,8 @@ from starlette.types import Message
 
 from aeorsync.api.app import App
 from aeorsync.api.console.pages import Pages
-from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.files import FileServices
+from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.router import Router
 from aeorsync.api.web.startup_gate import StartupGate

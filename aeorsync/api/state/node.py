@@ -11,11 +11,11 @@ from uuid import UUID
 from starlette.types import Scope
 
 from aeorsync.api.state.caller_limits import Limits
-from aeorsync.api.state.caretaker import LeaderTracker
 from aeorsync.api.state.chosen_paths import DownloadSelections
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
+from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.sign_in_links import SignInLinks
 from aeorsync.api.state.task_queue import TaskQueue
 from aeorsync.api.state.transient_events import TransientEvents

@@ -1,6 +1,6 @@
 """Coordinates a node's processes: commit notifications, leadership and heads in use.
 
-One process is the leader (`api.state.caretaker`). The leader holds and renews a lease that is
+One process is the leader (`api.state.leader`). The leader holds and renews a lease that is
 timed by the database clock. Each process also holds an advisory lock on its own id, which the
 database releases as soon as the connection closes (`CommitListener`). No process therefore has to
 wait for a dead leader's lease to expire.

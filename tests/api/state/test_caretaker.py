@@ -3,7 +3,7 @@
 import asyncio
 import threading
 
-from aeorsync.api.state.caretaker import LeaderTracker
+from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.errors import UnavailableError
 
 
