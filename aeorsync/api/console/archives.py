@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from aeorsync.api.files import zip_download
 from aeorsync.api.files.zip_download import DownloadRequest
-from aeorsync.api.state.chosen_paths import MAX_BYTES_PER_CALLER
+from aeorsync.api.state.download_selections import MAX_BYTES_PER_CALLER
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,
     SNAPSHOT,

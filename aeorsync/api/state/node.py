@@ -11,8 +11,8 @@ from uuid import UUID
 from starlette.types import Scope
 
 from aeorsync.api.state.caller_limits import Limits
-from aeorsync.api.state.chosen_paths import DownloadSelections
 from aeorsync.api.state.counters import Counters
+from aeorsync.api.state.download_selections import DownloadSelections
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.leader import LeaderTracker
