@@ -25,7 +25,7 @@ from blake3 import blake3
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive
 
-from aeorsync.api.state.link_tally import LinkUsageBuffer
+from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.api.state.path_index import PathIndex
 from aeorsync.core.auth.access import Access
 from aeorsync.errors import OverloadedError, RateLimitedError, TooLargeError

@@ -9,7 +9,7 @@ import pytest
 from httpx import AsyncClient
 from structlog.testing import capture_logs
 
-from aeorsync.api.state.link_tally import LinkUsageBuffer
+from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import FullError
 from aeorsync.storage.records.public_links import LinkUse, PublicLinks
 from tests.api.asking import later, put
