@@ -83,7 +83,7 @@ class BackgroundServices:
     srv: SrvPeers
     supervisor: Supervisor
 
-    async def begin(self, port: int, restart: Callable[[], None]) -> None:
+    async def start(self, port: int, restart: Callable[[], None]) -> None:
         """Start the work; if several processes form the node, only the leader runs it.
 
         ``restart`` restarts the node within its process.

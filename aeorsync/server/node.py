@@ -286,7 +286,7 @@ async def _start(
     stack.callback(gate.close)
     await tls.begin(member.roster, port, wall)
     await bridge.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
-    await BackgroundServices(node, data, settings, srv, supervisor).begin(port, restart)
+    await BackgroundServices(node, data, settings, srv, supervisor).start(port, restart)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
     supervisor.start(
