@@ -432,9 +432,9 @@ class BoundedProtocol(HttpToolsProtocol):
         if self._send_progress()[0] - self._last_progress >= MIN_SENT_BYTES:
             self._set_send_deadline()
         elif self._may_have_unsent_data():
-            self.cut()
+            self.abort()
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """Close the connection now, with a reset if part of a response is undelivered."""
         if self._send_progress()[1]:
             set_reset_on_close(self.transport)

@@ -127,7 +127,7 @@ class WebServer:
         # A client retries after a broken connection, but would treat an error as final.
         log.warning("requests did not finish in time and are being aborted", requests=len(tasks))
         for connection in tuple(connections):
-            connection.cut()
+            connection.abort()
         await asyncio.sleep(_POLL_SECONDS)
         for task in tasks:
             task.cancel()
