@@ -85,7 +85,7 @@ class IdentityKeys:
     identity: Identity
     new_root_key: str | None  # the root key, if this start made the file; it cannot be shown again
 
-    def begin(self, repository: Repository) -> SigningKey:
+    def bind_signing_key(self, repository: Repository) -> SigningKey:
         """Return the node's signing key; reject data that belongs to another key."""
         key = SigningKey.from_text(self.identity.signing_key)
         try:
@@ -304,7 +304,7 @@ def _load_keys(
     if keys is not None:
         if keys.new_root_key is not None:
             folder.save_unshown_key(keys.new_root_key)
-        key = keys.begin(repository)
+        key = keys.bind_signing_key(repository)
         accounts = Accounts(repository, (keys.identity.root_key,))
         return OpenedData(
             repository, accounts, key, _unshown_root_key(folder, accounts), joined, shares_keys

@@ -108,8 +108,8 @@ def test_second_of_two_concurrently_starting_machines_creates_no_keys(node, tmp_
     here, there = (
         load_or_create_identity(settings(tmp_path / name), node) for name in ("here", "there")
     )
-    key = here.begin(node)
+    key = here.bind_signing_key(node)
     with pytest.raises(StartupError, match="from another machine that has it"):
-        there.begin(node)
+        there.bind_signing_key(node)
     assert [one.name for one in tmp_path.iterdir()] == ["here"]
-    assert here.begin(node) == key
+    assert here.bind_signing_key(node) == key
