@@ -39,7 +39,7 @@ class NodeTls:
         self._context = context
         self._own_certificate: OwnCertificate | None = None
         # Host names by which callers reached the node. The next certificate includes them.
-        self.called: set[str] = set()
+        self.requested_hosts: set[str] = set()
         self._roster: Roster | None = None
 
     async def begin(self, roster: Roster, port: int, wall: WallClock) -> None:
@@ -51,7 +51,7 @@ class NodeTls:
 
         def called() -> Iterator[str]:
             yield from own_host_names(self._settings, port)
-            yield from tuple(self.called)
+            yield from tuple(self.requested_hosts)
 
         # Imported late because it is slow to load, like the CA module.
         from aeorsync.server.certificate import OwnCertificate  # noqa: PLC0415
