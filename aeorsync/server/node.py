@@ -284,7 +284,7 @@ async def _start(
     supervisor = Supervisor()
     stack.push_async_callback(_stop, node, supervisor, web)
     stack.callback(gate.close)
-    await tls.begin(member.roster, port, wall)
+    await tls.start(member.roster, port, wall)
     await bridge.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
     await BackgroundServices(node, data, settings, srv, supervisor).start(port, restart)
     gate.open(node)

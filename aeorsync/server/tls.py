@@ -42,7 +42,7 @@ class NodeTls:
         self.requested_hosts: set[str] = set()
         self._roster: Roster | None = None
 
-    async def begin(self, roster: Roster, port: int, wall: WallClock) -> None:
+    async def start(self, roster: Roster, port: int, wall: WallClock) -> None:
         """Issue and install this node's certificate, if it manages its own."""
         self._roster = roster
         if self._context is None or not self._settings.tls:
