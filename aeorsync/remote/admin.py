@@ -23,8 +23,8 @@ async def request_json(  # the parts of a request
 ) -> dict[str, Any]:
     """Send one request and return its JSON response. A list is returned under ``items``.
 
-    ``path`` is percent-encoded, and ``body`` is sent as JSON. ``authorities`` is a PEM file of CAs
-    to trust instead of the system's. For errors, see `remote.connection`.
+    ``path`` is percent-encoded, and ``body`` is sent as JSON. ``ca_file`` is a PEM file of CAs to
+    trust instead of the system's. For errors, see `remote.connection`.
     """
     trust = None if authorities is None else load_trust(authorities)
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)

@@ -52,7 +52,7 @@ from aeorsync.wire.limits import MAX_ERROR_BODY, MAX_JSON
 
 _KEEP_ALIVE_S: Final = 300.0
 TOKEN_REUSE_S: Final = 120.0
-# One event stream, four batches of chunks, and room for a page, a probe and a wake-up call.
+# One event stream, four batches of chunks, a page, a probe and a wake-up call.
 _CONNECTIONS: Final = 8
 
 TokenFactory = Callable[[], str]
