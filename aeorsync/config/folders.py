@@ -209,7 +209,9 @@ def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
             f"{file} is formatted in a way that cannot be edited automatically; nothing was "
             "changed"
         )
-        raise config_error(f"{text}. Write into its sync {number + 1}: {', '.join(lines)}")
+        raise config_error(
+            f"{text}. Add this to [[sync]] table {number + 1} by hand: {', '.join(lines)}"
+        )
     try:
         durable.make_folders(file.parent, mode=0o700)
         mode = file.stat().st_mode & 0o777 if file.exists() else 0o600
@@ -331,7 +333,7 @@ def _folder_from_table(table: Mapping[str, object], origin: str) -> SyncFolder:
         return parse_globs(texts if isinstance(texts, list) else [], f"{origin}.{key}")
 
     if not text("local", "").text.startswith(("/", "~")):
-        raise text("local", "").error("is not an absolute path, nor one that begins with ~")
+        raise text("local", "").error("must be an absolute path or begin with ~")
     return SyncFolder(
         local=parse_local(text("local", "")),
         remote=parse_remote(text("remote", "")),

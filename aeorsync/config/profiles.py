@@ -99,7 +99,7 @@ class Profiles:
         """Store a CA certificate for a login that trusts it, and return its path."""
         if self._ca_directory is None:
             raise config_error(
-                f"no home folder is known to store the login in; set {HOME_VARIABLE}"
+                f"cannot store the login because the home folder is unknown; set {HOME_VARIABLE}"
             )
         file = self._ca_directory / f"{fingerprint}.pem"
         try:
@@ -135,8 +135,8 @@ class Profiles:
             raise config_error(f"{self.file}: cannot be read: {error.strerror}") from error
         if stat_result.st_mode & _GROUP_AND_OTHER_BITS:
             raise config_error(
-                f"{self.file}: others may read it, and it holds keys; chmod 600 it, and "
-                "consider replacing the keys"
+                f"{self.file}: it contains keys, but other users can read it; chmod 600 it, "
+                "and consider replacing the keys"
             )
         try:
             records = dict(json.loads(decode_text(body))["profiles"])
@@ -145,13 +145,15 @@ class Profiles:
             # The message does not quote the file, because the wrong part may be a key.
             where = f"line {error.lineno}" if isinstance(error, json.JSONDecodeError) else "this"
             raise config_error(
-                f"{self.file}: {where} is not what aeorsync login writes; fix it, or move the "
-                "file away and log in again"
+                f"{self.file}: {where} is not in the format that aeorsync login writes; fix "
+                "it, or move the file away and log in again"
             ) from error
 
     def _write(self, profiles: Mapping[str, Profile]) -> Path:
         if self.file is None:
-            raise config_error(f"no home folder is known to store the key in; set {HOME_VARIABLE}")
+            raise config_error(
+                f"cannot store the key because the home folder is unknown; set {HOME_VARIABLE}"
+            )
         body = json.dumps(
             {"profiles": {one.name: _profile_to_json(one) for one in profiles.values()}}, indent=2
         )

@@ -390,8 +390,8 @@ def with_s3_environment(place: SharedPlace, environment: Mapping[str, str]) -> S
         return msgspec.structs.replace(place, keys=(name, secret))
     if place.credentials is None and not place.is_machine:
         raise config_error(
-            "the bucket needs keys: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a file that"
-            " AEORSYNC_S3_CREDENTIALS names"
+            "the bucket needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "
+            "or set AEORSYNC_S3_CREDENTIALS to a credentials file"
         )
     return place
 
@@ -402,7 +402,7 @@ def parse_shared(given: Mapping[str, RawValue]) -> SharedPlace | None:
         case "embedded":
             others = [given[name] for name in ("postgres", "s3", "own_url") if given[name].text]
             if others:
-                raise config_error(f"{others[0].origin} is for --store shared")
+                raise config_error(f"{others[0].origin} requires --store shared")
             return None
         case "shared":
             return _parse_shared_location(given)
@@ -417,8 +417,8 @@ def _parse_shared_location(given: Mapping[str, RawValue]) -> SharedPlace:
     if _PASSWORD.search(postgres.text):
         # The message omits the value, which contains a password.
         raise config_error(
-            f"{postgres.origin} holds a password, which others could read there: put it into the"
-            " file that PGPASSFILE names, or use a client certificate"
+            f"{postgres.origin} contains a password, which other users could read: put it "
+            "into the file that PGPASSFILE names, or use a client certificate"
         )
     parts = urlsplit(parse_url(s3))
     bucket, _, prefix = parts.path.strip("/").partition("/")
@@ -456,7 +456,7 @@ def _check_consistency(settings: Settings) -> Settings:
             " or set AEORSYNC_JOIN_TOKEN to it"
         )
     if (settings.tls_cert is None) != (settings.tls_key is None):
-        raise config_error("--tls-cert and --tls-key belong together: give both or none")
+        raise config_error("--tls-cert and --tls-key must be used together")
     if settings.tls:
         _check_own_certificate(settings)
     if settings.shared is not None:
@@ -468,8 +468,9 @@ def _check_shared(settings: Settings) -> None:
     """Reject settings that contradict ``--store shared``."""
     if settings.auth is not AuthMode.FILE:
         raise config_error(
-            "--store shared needs the same keys on each machine: --auth file:///path/to/identity;"
-            " the first start makes that file, copy it to the others"
+            "--store shared needs the same keys on each machine: --auth "
+            "file:///path/to/identity; the first start creates that file, which you must "
+            "copy to the other machines"
         )
     if settings.join is not None:
         raise config_error(
@@ -484,14 +485,14 @@ def _check_own_certificate(settings: Settings) -> None:
     """Reject settings that contradict ``--tls auto``."""
     if settings.tls_cert is not None:
         raise config_error(
-            "--tls auto creates a certificate, and --tls-cert names another one: give one of "
-            "the two"
+            "--tls auto creates a certificate, and --tls-cert specifies another one: use "
+            "only one of them"
         )
     if settings.trusted_proxies:
         raise config_error(
-            "--tls auto is for clients that reach the node directly, and a proxy is trusted. The"
-            " proxy has a certificate of its own: leave out --tls, and use --host 127.0.0.1 if it"
-            " runs on this machine; if not, give this node one by --tls-cert"
+            "--tls auto is for clients that reach the node directly, but a proxy is trusted. "
+            "The proxy has its own certificate, so omit --tls. Use --host 127.0.0.1 if the "
+            "proxy runs on this machine, or else give this node a certificate with --tls-cert"
         )
     if settings.advertise_url is not None and not settings.advertise_url.startswith("https:"):
         raise config_error(

@@ -165,7 +165,7 @@ def parse_url(given: RawValue) -> str:
     """Return an ``http`` or ``https`` URL with a host and without a trailing slash."""
     if "@" in given.text:
         # The message omits the value, which may contain a password.
-        raise config_error(f"{given.origin}: a URL here must hold no user name or password")
+        raise config_error(f"{given.origin}: the URL must not contain a user name or password")
     try:
         parts = urlsplit(given.text)
         host, _ = parts.hostname, parts.port
@@ -174,7 +174,7 @@ def parse_url(given: RawValue) -> str:
     if parts.scheme not in {"http", "https"} or not host:
         raise given.error("is not a URL like http://host:6830 or https://host")
     if not re.fullmatch(r"[\w.:%\[\]-]+", parts.netloc) or not _is_plain(given.text):
-        raise given.error("is a URL with a character that does not belong there")
+        raise given.error("is a URL with an invalid character")
     if parts.query or parts.fragment:
         raise given.error("must end with its path, without ? or #")
     return f"{parts.scheme}://{parts.netloc.lower()}{parts.path.rstrip('/')}"
@@ -215,7 +215,7 @@ def parse_host(given: RawValue) -> str:
     is_address = ":" in host and _is_address(host)
     if (is_address and _is_plain(host)) or re.fullmatch(r"[A-Za-z0-9._-]{1,253}", host):
         return host
-    raise given.error("is not an address or a host name (the port is a setting of its own)")
+    raise given.error("is not an address or a host name (the port is a separate setting)")
 
 
 def _is_plain(text: str) -> bool:
@@ -235,7 +235,7 @@ def parse_name(given: RawValue) -> str:
     name = given.text.strip()
     if is_label(name):
         return name
-    raise given.error(f"is not a name: it has at most {MAX_LABEL} printable characters")
+    raise given.error(f"is not a name: use at most {MAX_LABEL} printable characters")
 
 
 def parse_topology(given: RawValue) -> Topology:

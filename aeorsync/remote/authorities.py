@@ -76,10 +76,10 @@ async def is_trusted(connection: Connection) -> bool:
 def trust_prompt(address: str, found: str) -> str:
     """Return the prompt that asks the user to confirm a CA fingerprint."""
     return (
-        f"{address} belongs to a cluster that this machine does not know yet.\n"
-        f"The fingerprint of its authority is\n  {found}\n"
-        "Each start of a node there shows it, and so does aeorsync certificates list.\n"
-        "Is it the same?"
+        f"{address} belongs to a cluster that this machine does not know yet.\nThe "
+        f"fingerprint of its certificate authority is\n  {found}\nEach node of that cluster "
+        "prints the fingerprint at startup, and so does aeorsync certificates list.\nIs it "
+        "the same?"
     )
 
 

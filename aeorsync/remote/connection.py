@@ -155,7 +155,9 @@ class Connection:
         async for piece in pieces:
             body += piece
             if len(body) > MAX_JSON:
-                raise BadRequestError(f"{self.address} answered {path} with too long a body")
+                raise BadRequestError(
+                    f"{self.address} sent a response to {path} that is too large"
+                )
         return bytes(body)
 
     @asynccontextmanager
@@ -219,7 +221,7 @@ class Connection:
         # httpx also accepts a full URL as the path, which would send the key to another host.
         own = self._client.base_url
         if (request.url.scheme, request.url.netloc) != (own.scheme, own.netloc):
-            raise BadRequestError(f"that is no path at {self.address}; nothing was sent")
+            raise BadRequestError(f"the path does not belong to {self.address}; nothing was sent")
         return request
 
     @asynccontextmanager
@@ -229,13 +231,13 @@ class Connection:
             async with asyncio.timeout(seconds) as timer:
                 yield timer
         except TimeoutError as error:
-            text = f"{self.address} did not finish an answer in {seconds:g} s"
+            text = f"{self.address} did not finish its response within {seconds:g} s"
             raise SilentError(text) from error
 
     async def _send(self, asked: Request, headers: dict[str, str]) -> httpx.Response:
         if self._client.is_closed:
             # A peer connection can be closed while another task is fetching content from it.
-            error = UnavailableError(f"the connection to {self.address} was closed here")
+            error = UnavailableError(f"the connection to {self.address} was closed locally")
             error.is_passing = False
             raise error
         try:
@@ -287,7 +289,9 @@ class Connection:
         try:
             yield
         except httpx.TimeoutException as error:
-            raise SilentError(f"{self.address} did not answer in time{self._via_proxy}") from error
+            raise SilentError(
+                f"{self.address} did not respond in time{self._via_proxy}"
+            ) from error
         except httpx.TransportError as error:
             untrusted = tls_error(self.address + self._via_proxy, error)
             if untrusted is not None:
@@ -297,7 +301,7 @@ class Connection:
             is_plain = self.address.startswith("http://")
             if is_plain and isinstance(error, httpx.RemoteProtocolError):
                 # A TLS server closes a connection that does not begin with a handshake.
-                hint = "; if it serves HTTPS, its address begins with https://"
+                hint = "; if the server uses HTTPS, its address must begin with https://"
                 raise PlainError(text.rstrip(".") + hint) from error
             raise UnavailableError(text) from error
         except (httpx.HTTPError, httpx.InvalidURL, httpx.StreamError) as error:

@@ -69,10 +69,12 @@ async def chunks(  # chunk IDs and transfer options
             for chunk in found:
                 # Each is accepted once, so the request limits how much is stored.
                 if chunk.id not in wanted:
-                    raise BadRequestError(f"{connection.address} sent a chunk nobody asked for")
+                    raise BadRequestError(
+                        f"{connection.address} sent a chunk that was not requested"
+                    )
                 wanted.discard(chunk.id)
                 if isinstance(chunk, Delta) and not set(chunk.bases) <= {*bases.get(chunk.id, ())}:
-                    raise BadRequestError("a delta is made against what nobody named")
+                    raise BadRequestError("a delta uses a base chunk that was not offered")
             yield found
 
 

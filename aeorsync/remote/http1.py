@@ -199,16 +199,16 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._buffer_long_body(self._rest, nbytes)
             return
         if self._parser is None or self._is_complete:
-            self.fail(httpx.RemoteProtocolError("the peer sent what nobody asked for"))
+            self.fail(httpx.RemoteProtocolError("the peer sent data that was not requested"))
             return
         self._non_body_bytes += nbytes
         try:
             self._parser.feed_data(self._buffer[:nbytes])
         except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
-            self.fail(httpx.RemoteProtocolError(f"the answer is no HTTP: {error}"))
+            self.fail(httpx.RemoteProtocolError(f"the response is not valid HTTP: {error}"))
             return
         if self._non_body_bytes > MAX_HEAD:
-            self.fail(httpx.RemoteProtocolError("the head of the answer is too long"))
+            self.fail(httpx.RemoteProtocolError("the response headers are too long"))
         elif self._left >= BODY_BLOCK_SIZE:
             self._rest = LongBody(self._left)
         self._pause()
@@ -252,7 +252,11 @@ class Http1Connection(asyncio.BufferedProtocol):
         elif self._has_head and not self._has_end and self._failure is None:
             self._is_complete = True
         else:
-            self.fail(httpx.RemoteProtocolError("the peer hung up before its answer was whole"))
+            self.fail(
+                httpx.RemoteProtocolError(
+                    "the peer closed the connection before its response was complete"
+                )
+            )
         self._keeps_alive = False
         self._is_blocked = False
         self._wake()
@@ -272,7 +276,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         """Begin a response, rejecting a second response to the same request."""
         if self._is_complete:
             self._keeps_alive = False
-            raise httpx.RemoteProtocolError("a second answer to one request")
+            raise httpx.RemoteProtocolError("the peer sent a second response to one request")
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Store a header field; trailers are ignored."""
@@ -324,7 +328,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             async with asyncio.timeout(seconds):
                 await self._waiter
         except TimeoutError as error:
-            text = f"nothing happened for {seconds:g} s"
+            text = f"the connection was idle for {seconds:g} s"
             raise late(text) from error
         finally:
             self._waiter = None
@@ -354,11 +358,11 @@ def _encode_head(request: httpx.Request, proxy: Proxy | None) -> bytes:
         parts.append(proxy.fields)
     for name, value in request.headers.raw:
         if any(sign in name or sign in value for sign in _FORBIDDEN_BYTES):
-            raise httpx.LocalProtocolError("a field of the request breaks its line")
+            raise httpx.LocalProtocolError("a request header contains a line break")
         parts += (name, b": ", value, b"\r\n")
     if any(
         sign in request.url.raw_path or b" " in request.url.raw_path for sign in _FORBIDDEN_BYTES
     ):
-        raise httpx.LocalProtocolError("the path of the request breaks its line")
+        raise httpx.LocalProtocolError("the request path contains a line break or a space")
     parts.append(b"\r\n")
     return b"".join(parts)

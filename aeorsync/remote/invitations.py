@@ -58,7 +58,7 @@ async def redeem_invitation(address: str, code: Code, guest: Guest) -> Welcome:
             return await _redeem(connection, code, guest)
     except (UnauthorizedError, NotFoundError) as error:
         if is_too_old(error):
-            text = f"{address} is of an older version, which knows no codes"
+            text = f"{address} runs an older version, which does not support invitation codes"
             raise UnauthorizedError(text) from error
         tries = error.details.get("tries_left")
         raise UnauthorizedError(
@@ -70,10 +70,10 @@ async def redeem_invitation(address: str, code: Code, guest: Guest) -> Welcome:
 
 def _rejection_message(address: str, tries: int) -> str:
     if not tries:
-        return "This code has ended. On the first machine: aeorsync invite PATH"
+        return "This code has expired. On the first machine: aeorsync invite PATH"
     host = urlsplit(address).hostname
     left = "One more try" if tries == 1 else "Two more tries"
-    return f"The code is wrong, or somebody stands between you and {host}. {left}."
+    return f"The code is wrong, or someone is intercepting the connection to {host}. {left}."
 
 
 async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
@@ -116,5 +116,5 @@ def _read(connection: Connection, data: bytes, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=shape)
     except UNREADABLE as error:
-        text = f"{connection.address} answered something else than a node does"
+        text = f"the response from {connection.address} did not come from a node"
         raise BadRequestError(text) from error

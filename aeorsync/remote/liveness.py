@@ -231,7 +231,7 @@ class LivenessCheck:
             async with asyncio.timeout(self._times.probe_s):
                 return await self._probe(url), None
         except TimeoutError:
-            return None, httpx.ReadTimeout("nobody answers")
+            return None, httpx.ReadTimeout("the server does not respond")
         except httpx.TransportError as error:
             # The caller retries its request, and sees the reason if that fails.
             return None, httpx.ReadError(str(error))

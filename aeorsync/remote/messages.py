@@ -55,7 +55,9 @@ DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync
 _ERROR_TEXT: Final = 500
 _LINES: Final = 20
 _ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
-NOT_A_NODE_HINT: Final = "that is a proxy before the node, or no node at all"
+NOT_A_NODE_HINT: Final = (
+    "the response came from a proxy in front of the node, or from a server that is not a node"
+)
 _KNOWN: Final = frozenset(HTTPStatus)
 
 _ERRORS_BY_STATUS: Final[dict[int, type[AeorError]]] = {
@@ -140,7 +142,7 @@ def error_from_response(
     """
     decoded = _read_body(body)
     reason = decoded.error or decoded.message or _fallback_error_reason(status, body, location)
-    text = f"{address} answered {status}: {reason}"
+    text = f"{address} responded with {status}: {reason}"
     pause = int(wait) if wait.isdecimal() and len(wait) < 6 else None  # noqa: PLR2004
     error: AeorError
     if status == HTTPStatus.TOO_MANY_REQUESTS:
@@ -177,8 +179,8 @@ def _error_class(status: int) -> type[AeorError]:
 def undecodable_response_error(address: str, body: bytes, error: Exception) -> AeorError:
     """Return the exception for a successful response whose body cannot be decoded."""
     if _is_html(body):
-        return FailedError(f"{address} answered with a web page: {NOT_A_NODE_HINT}")
-    return BadRequestError(f"{address} sent a broken answer: {error}")
+        return FailedError(f"{address} responded with a web page: {NOT_A_NODE_HINT}")
+    return BadRequestError(f"{address} sent a malformed response: {error}")
 
 
 class _ErrorBody(msgspec.Struct, frozen=True):
@@ -222,7 +224,7 @@ def _fallback_error_reason(status: int, body: bytes, location: str) -> str:
     if not _is_html(body):
         return "no reason given"
     phrase = HTTPStatus(status).phrase if status in _KNOWN else "no reason given"
-    return f"{phrase}, says a web page: {NOT_A_NODE_HINT}"
+    return f"{phrase} (a web page): {NOT_A_NODE_HINT}"
 
 
 def _is_html(body: bytes) -> bool:

@@ -342,7 +342,7 @@ class PeerClient:
         try:
             return msgspec.json.decode(data, type=shape)
         except UNREADABLE as error:
-            raise BadRequestError(f"{self.address} sent a broken answer: {error}") from error
+            raise BadRequestError(f"{self.address} sent a malformed response: {error}") from error
 
 
 def _memory_size(chunk: Chunk | Delta) -> int:
@@ -357,7 +357,7 @@ def read_same(frames: Sequence[Frame]) -> Same | None:
     try:
         return msgspec.msgpack.decode(frames[0].payload, type=Same)
     except UNREADABLE as error:
-        raise BadRequestError(f"a page without a header is broken: {error}") from error
+        raise BadRequestError(f"a page without a header is malformed: {error}") from error
 
 
 def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
@@ -368,7 +368,7 @@ def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
         header = msgspec.msgpack.decode(frames[0].payload, type=DiffHeader)
         end = msgspec.msgpack.decode(frames[-1].payload, type=DiffEnd)
     except UNREADABLE as error:
-        raise BadRequestError(f"{address} sent a broken page: {error}") from error
+        raise BadRequestError(f"{address} sent a malformed page: {error}") from error
     if end.knowledge is not None and not is_vector(end.knowledge):
         raise BadRequestError(f"{address} sent an invalid knowledge vector")
     parts = [frame.payload for frame in frames if frame.kind is Kind.ENTRIES]
@@ -391,7 +391,7 @@ def read_nodes(
             for body in msgspec.msgpack.decode(frame.payload, type=list[bytes])
         ]
     except UNREADABLE as error:
-        raise BadRequestError(f"{address} sent broken tree nodes: {error}") from error
+        raise BadRequestError(f"{address} sent malformed tree nodes: {error}") from error
     bodies = {tree_node_id(body): body for body in found}
     missing = {
         name
@@ -400,7 +400,7 @@ def read_nodes(
         for name in parse_missing(frame.payload)
     }
     if not (bodies.keys() | missing) <= requested or len(bodies) < len(found):
-        raise BadRequestError(f"{address} sent a tree node nobody asked for")
+        raise BadRequestError(f"{address} sent a tree node that was not requested")
     if requested and not (bodies or missing):
-        raise BadRequestError(f"{address} sent none of the tree nodes it was asked for")
+        raise BadRequestError(f"{address} sent none of the requested tree nodes")
     return TreeNodesResponse(header, bodies, missing, size + len(requested) * HASH_SIZE)

@@ -123,7 +123,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Close all connections."""
         self._liveness.close()
         for line in (*self._idle, *self._busy):
-            line.fail(httpx.ReadError("the connection was closed here"))
+            line.fail(httpx.ReadError("the connection was closed locally"))
         self._idle.clear()
         await asyncio.sleep(0)  # the event loop closes them in its next iteration
 
@@ -175,7 +175,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             async for _ in line.body(None):
                 pass
             if line.proxy is not None and line.status >= _PROXY_ERROR_STATUS:
-                raise httpx.ReadError(f"{line.proxy} does not reach the server")  # noqa: TRY301
+                raise httpx.ReadError(f"{line.proxy} cannot reach the server")  # noqa: TRY301
         except BaseException:
             line.abort()
             raise
@@ -188,7 +188,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             async with asyncio.timeout(seconds):
                 return await self._connect_direct_or_proxy(origin)
         except TimeoutError as error:
-            raise httpx.ConnectTimeout("no connection could be made in time") from error
+            raise httpx.ConnectTimeout("the connection attempt timed out") from error
         except OSError as error:  # TLS included
             raise httpx.ConnectError(_describe_connect_error(error)) from error
 
@@ -245,7 +245,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Connect to one address. For TLS, use the first context that trusts the server."""
         if origin[0] != "https":
             return await self._open_with_context(None, origin, address, proxy)
-        failure: OSError = OSError("no authority is trusted")
+        failure: OSError = OSError("no certificate authority is trusted")
         for trust in self._trusts[:]:
             try:
                 line = await self._open_with_context(trust, origin, address, proxy)
@@ -326,7 +326,7 @@ def _origin(url: httpx.URL) -> tuple[str, str, int]:
 def _describe_connect_error(error: OSError) -> str:
     """Return why no connection was made, without the numbers and addresses that asyncio adds."""
     if isinstance(error, ConnectionRefusedError):
-        return "no server listens there (connection refused)"
+        return "no server is listening (connection refused)"
     if isinstance(error, ssl.SSLError) or error.errno is None or error.errno <= 0:
         return error.strerror or str(error)
     return os.strerror(error.errno)

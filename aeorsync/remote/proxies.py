@@ -32,10 +32,10 @@ _LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 _KINDS: Final = ("http", "socks5", "socks5h")
 _SOCKS: Final = 5
 _REASONS: Final = {
-    2: "it does not allow that",
-    3: "it does not reach that network",
-    4: "it does not reach that host",
-    5: "no server listens there (connection refused)",
+    2: "its rules do not allow the connection",
+    3: "it cannot reach that network",
+    4: "it cannot reach that host",
+    5: "no server is listening (connection refused)",
 }
 
 
@@ -88,23 +88,23 @@ class Proxy(NamedTuple):
             piece = await loop.sock_recv(sock, MAX_HEAD)
             response += piece
             if not piece or len(response) > MAX_HEAD:
-                raise OSError(None, "it does not answer as a proxy does")
+                raise OSError(None, "its response is not that of an HTTP proxy")
         line = response.partition(b"\r\n")[0].decode("latin-1")
         if line.partition(" ")[2][:1] != "2":
-            raise OSError(None, f"it answered {redact(line.partition(' ')[2])}")
+            raise OSError(None, f"it responded with {redact(line.partition(' ')[2])}")
 
     async def _socks_authenticate(self, sock: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(sock, b"\x05\x02\x00\x02" if self.user else b"\x05\x01\x00")
         version, auth_method = await _read(sock, 2)
         if version != _SOCKS or auth_method not in {0, 2}:
-            raise OSError(None, "it wants a login, or is no SOCKS5 proxy")
+            raise OSError(None, "it requires a login, or is not a SOCKS5 proxy")
         if auth_method:
             user, password = self.user.encode()[:255], self.password.encode()[:255]
             login = b"\x01%c%b%c%b" % (len(user), user, len(password), password)
             await loop.sock_sendall(sock, login)
             if (await _read(sock, 2))[1]:
-                raise OSError(None, "it refuses the login")
+                raise OSError(None, "it rejected the login")
 
     async def _socks_connect(self, sock: socket.socket, host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
@@ -119,7 +119,9 @@ class Proxy(NamedTuple):
         await loop.sock_sendall(sock, b"\x05\x01\x00" + place + port.to_bytes(2, "big"))
         _, result, _, kind = await _read(sock, 4)
         if result:
-            raise OSError(None, _REASONS.get(result, f"it refuses that ({result})"))
+            raise OSError(
+                None, _REASONS.get(result, f"it rejected the connection (SOCKS error {result})")
+            )
         size = {1: 4, 4: 16}.get(kind) or (await _read(sock, 1))[0]
         await _read(sock, size + 2)
 
@@ -144,8 +146,8 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
 def _parse(variable: str, text: str) -> Proxy:
     known = ", ".join(f"{kind}://" for kind in _KINDS)
     refusal = BadRequestError(
-        f"{variable} names no proxy that can be used here; those begin with {known}."
-        " To go without one, name the server in NO_PROXY"
+        f"{variable} is not a supported proxy URL, which begins with one of {known}. To "
+        "connect without a proxy, add the server to NO_PROXY"
     )
     try:
         parts = urlsplit(text if "://" in text else f"http://{text}")
@@ -184,6 +186,6 @@ async def _read(sock: socket.socket, size: int) -> bytes:
     while len(data) < size:
         piece = await asyncio.get_running_loop().sock_recv(sock, size - len(data))
         if not piece:
-            raise OSError(None, "it hung up")
+            raise OSError(None, "it closed the connection")
         data += piece
     return data

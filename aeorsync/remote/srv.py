@@ -24,7 +24,7 @@ async def resolve_service(service: Service) -> list[tuple[str, int]]:
             resolver.nameservers, resolver.port = [service.server], service.port
         found = await resolver.resolve(service.name, "SRV", lifetime=_DEADLINE_S, search=False)
     except Timeout as error:
-        raise UnavailableError(f"no name server answered for {service.name}") from error
+        raise UnavailableError(f"no name server responded for {service.name}") from error
     except (DNSException, OSError, ValueError) as error:
         text = " ".join(str(error).split())
         raise UnavailableError(f"{service.name} was not found: {text:.300}") from error

@@ -46,7 +46,7 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
     try:
         trust = ssl.create_default_context(cafile=authorities)
     except ssl.SSLError as error:
-        text = f"--cluster-ca {authorities} holds no certificate in PEM form"
+        text = f"--cluster-ca {authorities} contains no certificate in PEM format"
         raise StartupError(text, TLS_EXIT_CODE) from error
     except OSError as error:
         text = f"--cluster-ca {authorities} cannot be read: {error.strerror}"
@@ -117,27 +117,32 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
 def _explain_verification_error(error: ssl.SSLCertVerificationError) -> str:
     match error.verify_code:
         case 9:
-            return "shows a certificate that is not valid yet; compare the clocks of both machines"
+            return (
+                "presents a certificate that is not valid yet; compare the clocks of both machines"
+            )
         case 10:
-            return "shows a certificate that has expired; renew it there"
+            return "presents a certificate that has expired; renew it on that server"
         case code if code in UNKNOWN_CA_CODES:
             own = "a self-signed certificate" if code in _SELF_SIGNED else "a certificate"
             return (
-                f"shows {own} of an authority that is not trusted here;"
-                " give that authority by --cluster-ca"
+                f"presents {own} from an untrusted certificate authority; pass that "
+                "authority's certificate with --cluster-ca"
             )
         case code if code in _WRONG_NAME:
             return (
-                "shows a certificate for another host; use an address that is in the certificate,"
-                " or one with this address in it"
+                "presents a certificate for another host; use an address that the "
+                "certificate lists, or a certificate that lists this address"
             )
         case _:
-            return f"shows a certificate that cannot be verified: {error.verify_message}"
+            return f"presents a certificate that cannot be verified: {error.verify_message}"
 
 
 def _explain_handshake_error(error: ssl.SSLError) -> str:
     if error.reason in _NO_TLS:
-        return "does not speak TLS; if it serves plain HTTP, its address begins with http://"
+        return (
+            "does not speak TLS; if the server uses plain HTTP, its address must begin with "
+            "http://"
+        )
     return f"failed in the TLS handshake: {error.reason or error}"
 
 
