@@ -155,7 +155,7 @@ def send_request(
         method,
         path,
         body,
-        authorities=node.cluster_ca,
+        ca_file=node.cluster_ca,
         deadline_s=deadline_s,
     )
     try:

@@ -18,7 +18,7 @@ async def request_json(  # the parts of a request
     path: str,
     body: object = None,
     *,
-    authorities: Path | None = None,
+    ca_file: Path | None = None,
     deadline_s: float = CALL_TIMEOUT_S,
 ) -> dict[str, Any]:
     """Send one request and return its JSON response. A list is returned under ``items``.
@@ -26,12 +26,12 @@ async def request_json(  # the parts of a request
     ``path`` is percent-encoded, and ``body`` is sent as JSON. ``ca_file`` is a PEM file of CAs to
     trust instead of the system's. For errors, see `remote.connection`.
     """
-    trust = None if authorities is None else load_trust(authorities)
+    trust = None if ca_file is None else load_trust(ca_file)
     connection = Connection(url, None if bearer is None else lambda: bearer, trust=trust)
-    sent = b"" if body is None else msgspec.json.encode(body)
+    payload = b"" if body is None else msgspec.json.encode(body)
     try:
         response = await connection.call(
-            method, path, sent, deadline_s=deadline_s, fields=request_id_header()
+            method, path, payload, deadline_s=deadline_s, fields=request_id_header()
         )
     finally:
         await connection.close()
