@@ -26,11 +26,11 @@ async def fetch_untrusted_ca(address: str) -> str | None:
         body = await _get(address, PATH, any_certificate())
         # Re-encode the certificate, so that only the fingerprinted bytes are trusted. Decoding
         # stops at the padding, but OpenSSL would also trust a certificate appended after it.
-        authority = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
-        await _get(address, "/system/health", trust_cluster(authority))
+        ca_certificate = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
+        await _get(address, "/system/health", trust_cluster(ca_certificate))
     except (NotFoundError, UntrustedError, ssl.SSLError, *UNREADABLE):
         return None
-    return authority
+    return ca_certificate
 
 
 async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
@@ -42,14 +42,14 @@ async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
     return (await _get(address, PATH, trust)).decode("ascii", "replace")
 
 
-async def is_signed_by(address: str, authority: str) -> bool:
+async def is_signed_by(address: str, ca_certificate: str) -> bool:
     """Return whether a node's certificate was signed by the given cluster CA (PEM).
 
     Returns False if the system trusts the certificate instead, as behind a proxy. Raises
     UntrustedError if neither trusts it.
     """
     try:
-        await _get(address, "/system/health", trust_cluster(authority))
+        await _get(address, "/system/health", trust_cluster(ca_certificate))
     except UntrustedError:
         await _get(address, "/system/health", None)
         return False
@@ -73,11 +73,11 @@ async def is_trusted(connection: Connection) -> bool:
     return True
 
 
-def trust_prompt(address: str, found: str) -> str:
+def trust_prompt(address: str, fingerprint: str) -> str:
     """Return the prompt that asks the user to confirm a CA fingerprint."""
     return (
         f"{address} belongs to a cluster that this machine does not know yet.\nThe "
-        f"fingerprint of its certificate authority is\n  {found}\nEach node of that cluster "
+        f"fingerprint of its certificate authority is\n  {fingerprint}\nEach node of that cluster "
         "prints the fingerprint at startup, and so does aeorsync certificates list.\nIs it "
         "the same?"
     )
