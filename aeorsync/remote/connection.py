@@ -141,8 +141,8 @@ class Connection:
         """Send a request, by default with a JSON body, and return its small response body."""
         headers = {"Content-Type": content_type, "Accept": "application/json", **(fields or {})}
         # The node may send nothing until it has computed the whole response.
-        asked = Request(method, path, body, headers, idle_s=max(IDLE_TIMEOUT_S, deadline_s))
-        async with self.deadline(deadline_s), self.exchange(asked) as response:
+        request = Request(method, path, body, headers, idle_s=max(IDLE_TIMEOUT_S, deadline_s))
+        async with self.deadline(deadline_s), self.exchange(request) as response:
             return await self._read_small_body(path, response.pieces)
 
     async def look(self, path: str, *, deadline_s: float) -> tuple[bytes, str | None]:
@@ -191,10 +191,10 @@ class Connection:
 
     @asynccontextmanager
     async def _exchange(
-        self, asked: Request, headers: dict[str, str], pace: Pacer | None = None
+        self, request: Request, headers: dict[str, str], pace: Pacer | None = None
     ) -> AsyncIterator[Answer]:
         with self._translate_errors():
-            response = await self._send(asked, headers)
+            response = await self._send(request, headers)
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
@@ -205,18 +205,18 @@ class Connection:
             finally:
                 await response.aclose()
 
-    def _build_request(self, asked: Request, headers: dict[str, str]) -> httpx.Request:
+    def _build_request(self, original: Request, headers: dict[str, str]) -> httpx.Request:
         # httpx would normalize the path into one that the caller did not specify.
-        if not {".", ".."}.isdisjoint(asked.path.partition("?")[0].split("/")):
+        if not {".", ".."}.isdisjoint(original.path.partition("?")[0].split("/")):
             raise BadRequestError("The path contains '.' or '..'.")
-        body = asked.body() if callable(asked.body) else asked.body or None
+        body = original.body() if callable(original.body) else original.body or None
         request = self._client.build_request(
-            asked.method,
-            asked.path,
+            original.method,
+            original.path,
             content=cast("bytes | AsyncIterator[bytes] | None", body),
             headers=headers,
-            timeout=httpx.Timeout(asked.idle_s, connect=CONNECT_TIMEOUT_S),
-            extensions={STREAM: asked.is_stream},
+            timeout=httpx.Timeout(original.idle_s, connect=CONNECT_TIMEOUT_S),
+            extensions={STREAM: original.is_stream},
         )
         # httpx also accepts a full URL as the path, which would send the key to another host.
         own = self._client.base_url
@@ -234,20 +234,20 @@ class Connection:
             text = f"{self.address} did not finish its response within {seconds:g} s"
             raise SilentError(text) from error
 
-    async def _send(self, asked: Request, headers: dict[str, str]) -> httpx.Response:
+    async def _send(self, original: Request, headers: dict[str, str]) -> httpx.Response:
         if self._client.is_closed:
             # A peer connection can be closed while another task is fetching content from it.
             error = UnavailableError(f"the connection to {self.address} was closed locally")
             error.is_passing = False
             raise error
         try:
-            return await self._client.send(self._build_request(asked, headers), stream=True)
+            return await self._client.send(self._build_request(original, headers), stream=True)
         except (httpx.RemoteProtocolError, httpx.ReadError, httpx.WriteError):
-            if not asked.may_repeat or self._client.is_closed:
+            if not original.may_repeat or self._client.is_closed:
                 raise
             # Most likely the peer closed an idle connection at the moment it was taken from the
             # pool.
-            request = self._build_request(asked, headers)
+            request = self._build_request(original, headers)
             if ID_HEADER in request.headers:
                 request.headers[REPEAT_HEADER] = "true"
             return await self._client.send(request, stream=True)
