@@ -319,7 +319,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     # Waiting
 
-    async def _wait(self, seconds: float | None, late: type[httpx.TimeoutException]) -> None:
+    async def _wait(self, seconds: float | None, timeout_error: type[httpx.TimeoutException]) -> None:
         """Wait for the next event of the connection."""
         if self._failure is not None:
             raise self._failure
@@ -329,7 +329,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                 await self._waiter
         except TimeoutError as error:
             text = f"the connection was idle for {seconds:g} s"
-            raise late(text) from error
+            raise timeout_error(text) from error
         finally:
             self._waiter = None
 
@@ -357,11 +357,11 @@ def _encode_head(request: httpx.Request, proxy: Proxy | None) -> bytes:
     if proxy is not None:
         parts.append(proxy.fields)
     for name, value in request.headers.raw:
-        if any(sign in name or sign in value for sign in _FORBIDDEN_BYTES):
+        if any(forbidden in name or forbidden in value for forbidden in _FORBIDDEN_BYTES):
             raise httpx.LocalProtocolError("a request header contains a line break")
         parts += (name, b": ", value, b"\r\n")
     if any(
-        sign in request.url.raw_path or b" " in request.url.raw_path for sign in _FORBIDDEN_BYTES
+        forbidden in request.url.raw_path or b" " in request.url.raw_path for forbidden in _FORBIDDEN_BYTES
     ):
         raise httpx.LocalProtocolError("the request path contains a line break or a space")
     parts.append(b"\r\n")
