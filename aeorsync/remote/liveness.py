@@ -80,9 +80,9 @@ class _Exchange:
         flow = sockets.flow(self.line.wire)
         if self.line.last_received_at > self.since:
             self.since = self.moved_at = self.line.last_received_at
-            pulse_s = _heartbeat_interval(self.line)
-            self.is_owed = pulse_s > 0
-            self.limit_s = max(2.0 * pulse_s, _MIN_STREAM_IDLE_S) if self.is_owed else None
+            heartbeat_s = _heartbeat_interval(self.line)
+            self.is_owed = heartbeat_s > 0
+            self.limit_s = max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.is_owed else None
         elif self.line.is_paused or (flow.is_sending and flow.taken != self.taken):
             self.since = self.moved_at = now
         self.taken = flow.taken
@@ -202,7 +202,7 @@ class LivenessCheck:
         """Probe over a new connection, and drop silent connections according to the result."""
         clock = asyncio.get_running_loop().time
         began = clock()
-        fresh, error = await self._try_probe(suspects[0].url)
+        new_connection, error = await self._try_probe(suspects[0].url)
         for exchange in self._exchanges.values():
             exchange.update(clock())
         if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
@@ -214,10 +214,10 @@ class LivenessCheck:
             for exchange in silent
             if error is not None or self._is_heartbeat_due(exchange)
         ]
-        if lost or fresh is None:
-            self._renew(fresh)
+        if lost or new_connection is None:
+            self._renew(new_connection)
         else:
-            fresh.abort()
+            new_connection.abort()
         for exchange in silent:
             exchange.limit_s = None
         for exchange in lost:
