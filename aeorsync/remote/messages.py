@@ -218,9 +218,9 @@ def _read_body(body: bytes) -> _ErrorBody:
 
 def _fallback_error_reason(status: int, body: bytes, location: str) -> str:
     """Return the reason to show for an error response that has none or is a web page."""
-    place = _ORIGIN_PATTERN.match(location)
-    if place:
-        return f"it redirects to {redact(place[0])}; use that address"
+    origin = _ORIGIN_PATTERN.match(location)
+    if origin:
+        return f"it redirects to {redact(origin[0])}; use that address"
     if not _is_html(body):
         return "no reason given"
     phrase = HTTPStatus(status).phrase if status in _KNOWN else "no reason given"
