@@ -234,7 +234,7 @@ class PeerClient:
         waiting: list[Chunk | Delta] = []
         size = 0
         async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
-            coming = framed.chunks(
+            incoming = framed.chunks(
                 self.connection,
                 ids,
                 bases if self.deltas else framed.NO_BASES,
@@ -242,8 +242,8 @@ class PeerClient:
                 encoding=self.encoding,
                 pace=partial(self.throttle.pay, timer=timer),
             )
-            async with aclosing(coming):
-                async for chunks in coming:
+            async with aclosing(incoming):
+                async for chunks in incoming:
                     missing.difference_update(chunk.id for chunk in chunks)
                     waiting += chunks
                     size += sum(map(_memory_size, chunks))
@@ -333,9 +333,9 @@ class PeerClient:
     async def _post(
         self, path: str, body: object, shape: type[T], deadline_s: float = CALL_TIMEOUT_S
     ) -> T:
-        sent = msgspec.json.encode(body)
+        payload = msgspec.json.encode(body)
         return self._parse(
-            await self.connection.call("POST", path, sent, deadline_s=deadline_s), shape
+            await self.connection.call("POST", path, payload, deadline_s=deadline_s), shape
         )
 
     def _parse(self, data: bytes, shape: type[T]) -> T:
