@@ -156,14 +156,14 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             line.abort()
         return None
 
-    def _renew(self, fresh: Http1Connection | None) -> None:
+    def _renew(self, new_connection: Http1Connection | None) -> None:
         """Close all idle connections, and keep this one instead."""
         for line in self._idle:
             line.abort()
         self._idle.clear()
-        if fresh is not None and fresh.is_free:
-            fresh.since = asyncio.get_running_loop().time()
-            self._idle.append(fresh)
+        if new_connection is not None and new_connection.is_free:
+            new_connection.since = asyncio.get_running_loop().time()
+            self._idle.append(new_connection)
 
     async def _probe(self, url: httpx.URL) -> Http1Connection:
         """Send a probe over a new connection, and return the connection once it responds."""
