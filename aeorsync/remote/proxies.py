@@ -112,11 +112,11 @@ class Proxy(NamedTuple):
             host = str((await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))[0][4][0])
         try:
             address = ip_address(host)
-            place = (b"\x01" if address.version == 4 else b"\x04") + address.packed  # noqa: PLR2004
+            destination = (b"\x01" if address.version == 4 else b"\x04") + address.packed  # noqa: PLR2004
         except ValueError:
             name = host.encode("ascii")[:255]
-            place = b"\x03%c%b" % (len(name), name)
-        await loop.sock_sendall(sock, b"\x05\x01\x00" + place + port.to_bytes(2, "big"))
+            destination = b"\x03%c%b" % (len(name), name)
+        await loop.sock_sendall(sock, b"\x05\x01\x00" + destination + port.to_bytes(2, "big"))
         _, result, _, kind = await _read(sock, 4)
         if result:
             raise OSError(
@@ -145,7 +145,7 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
 
 def _parse(variable: str, text: str) -> Proxy:
     known = ", ".join(f"{kind}://" for kind in _KINDS)
-    refusal = BadRequestError(
+    unsupported = BadRequestError(
         f"{variable} is not a supported proxy URL, which begins with one of {known}. To "
         "connect without a proxy, add the server to NO_PROXY"
     )
@@ -153,9 +153,9 @@ def _parse(variable: str, text: str) -> Proxy:
         parts = urlsplit(text if "://" in text else f"http://{text}")
         host, port = parts.hostname, parts.port
     except ValueError as error:
-        raise refusal from error
+        raise unsupported from error
     if not host or parts.scheme not in _KINDS:
-        raise refusal
+        raise unsupported
     user, password = unquote(parts.username or ""), unquote(parts.password or "")
     return Proxy(parts.scheme, host, port or _PORT, user, password, variable)
 
