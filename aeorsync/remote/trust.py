@@ -89,14 +89,14 @@ def trust_cluster(authority: str) -> ssl.SSLContext:
 class MemberTrust:
     """Trusts the members of this node's cluster, and peers with certificates from other CAs."""
 
-    def __init__(self, authority: str, others: ssl.SSLContext, vet: Callable[[int], None]) -> None:
+    def __init__(self, authority: str, others: ssl.SSLContext, check_not_revoked: Callable[[int], None]) -> None:
         """Trust the cluster that has this CA certificate (PEM)."""
         # For certificates signed by the cluster's CA.
         self.members = trust_cluster(authority)
         self.others = others  # for all others
         # Called with the serial of a member's certificate before each request; raises an error if
         # it was revoked.
-        self.vet = vet
+        self.vet = check_not_revoked
 
 
 def tls_error(address: str, error: BaseException) -> UntrustedError | None:
