@@ -180,11 +180,11 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     ``flags`` has the text given for each setting, by its name; None or absent if not given.
     """
     given = {setting.name: RawValue(setting.default, "default") for setting in SETTINGS}
-    stated = _from_environment(environment) | _from_flags(flags)
-    config = stated.get("config", given["config"])
+    explicit = _from_environment(environment) | _from_flags(flags)
+    config = explicit.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = _check_consistency(_with_login(_build_settings(given | stated), environment))
+    settings = _check_consistency(_with_login(_build_settings(given | explicit), environment))
     if settings.shared is None:
         return settings
     return msgspec.structs.replace(
