@@ -186,7 +186,7 @@ class Connection:
         """
         headers = dict(asked.headers)
         if self._mint is not None:
-            headers["Authorization"] = f"Bearer {self._bearer(self._mint)}"
+            headers["Authorization"] = f"Bearer {self._get_token(self._mint)}"
         return self._exchange(asked, headers, pace)
 
     @asynccontextmanager
@@ -252,7 +252,7 @@ class Connection:
                 request.headers[REPEAT_HEADER] = "true"
             return await self._client.send(request, stream=True)
 
-    def _bearer(self, mint: TokenFactory) -> str:
+    def _get_token(self, mint: TokenFactory) -> str:
         now = asyncio.get_running_loop().time()
         if now >= self._token_until:
             self._token = mint()
