@@ -84,7 +84,7 @@ class Connection:
         self.address = address
         self._mint = mint
         self._token = ""
-        self._token_until = 0.0
+        self._token_expires_at = 0.0
         trust = _default_trust(address) if trust is None else trust
         try:
             proxy = None if transport else _select_proxy(address, is_node=is_node)
@@ -254,15 +254,15 @@ class Connection:
 
     def _get_token(self, mint: TokenFactory) -> str:
         now = asyncio.get_running_loop().time()
-        if now >= self._token_until:
+        if now >= self._token_expires_at:
             self._token = mint()
-            self._token_until = now + TOKEN_REUSE_S
+            self._token_expires_at = now + TOKEN_REUSE_S
         return self._token
 
     async def _error_from_response(self, response: httpx.Response) -> AeorError:
         status = response.status_code
         if status == HTTPStatus.UNAUTHORIZED:
-            self._token_until = 0.0
+            self._token_expires_at = 0.0
         body = bytearray()
         # If the connection breaks during the error body, the status is enough.
         with suppress(httpx.TransportError):
