@@ -109,7 +109,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         ``read_s`` is the read timeout and ``send_s`` is the write timeout. None means no timeout.
         This method and `body` raise only ``httpx.TransportError``.
         """
-        self._begin(request.method)
+        self._begin_exchange(request.method)
         await self._send(request, send_s)
         while not self._has_head:
             await self._wait(read_s, httpx.ReadTimeout)
@@ -133,7 +133,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     # Sending
 
-    def _begin(self, method: str) -> None:
+    def _begin_exchange(self, method: str) -> None:
         self._parser = httptools.HttpResponseParser(self)
         self.status, self.fields = 0, []
         self._has_head = self._is_complete = self._is_sent = False
