@@ -211,7 +211,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             self.fail(httpx.RemoteProtocolError("the response headers are too long"))
         elif self._left >= BODY_BLOCK_SIZE:
             self._rest = LongBody(self._left)
-        self._pause()
+        self._pause_reading_if_full()
         self._wake()
 
     def _buffer_long_body(self, rest: LongBody, nbytes: int) -> None:
@@ -233,10 +233,10 @@ class Http1Connection(asyncio.BufferedProtocol):
         """Queue the accumulated part of a long body for the caller."""
         if self._rest is not None and (piece := self._rest.take()):
             self._add(piece)
-            self._pause()
+            self._pause_reading_if_full()
             self._wake()
 
-    def _pause(self) -> None:
+    def _pause_reading_if_full(self) -> None:
         is_open = not self._transport.is_closing()
         if self._waiting > MAX_BUFFERED and is_open and not self._is_paused:
             self._is_paused = True
