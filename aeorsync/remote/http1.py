@@ -232,7 +232,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def _flush_long_body(self) -> None:
         """Queue the accumulated part of a long body for the caller."""
         if self._rest is not None and (piece := self._rest.take()):
-            self._add(piece)
+            self._queue_body_piece(piece)
             self._pause_reading_if_full()
             self._wake()
 
@@ -304,9 +304,9 @@ class Http1Connection(asyncio.BufferedProtocol):
         """Store a piece of the body."""
         self._non_body_bytes = 0
         self._left -= len(body)
-        self._add(body)
+        self._queue_body_piece(body)
 
-    def _add(self, body: bytes) -> None:
+    def _queue_body_piece(self, body: bytes) -> None:
         self._pieces.append(body)
         self._waiting += len(body) + _PIECE_OVERHEAD
 
