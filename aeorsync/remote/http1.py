@@ -112,7 +112,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._begin_exchange(request.method)
         await self._send(request, send_s)
         while not self._has_head:
-            await self._wait(read_s, httpx.ReadTimeout)
+            await self._wait_for_event(read_s, httpx.ReadTimeout)
 
     async def body(self, read_s: float | None) -> AsyncIterator[bytes]:
         """Yield the pieces of the response body as they arrive."""
@@ -129,7 +129,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                 yield piece
             if self._is_complete:
                 return
-            await self._wait(read_s, httpx.ReadTimeout)
+            await self._wait_for_event(read_s, httpx.ReadTimeout)
 
     # Sending
 
@@ -178,7 +178,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     async def _wait_for_drain(self, send_s: float | None) -> None:
         """Wait until the peer accepts more data or rejects the request early."""
         while self._is_blocked and self.status < _FIRST_ERROR_STATUS:
-            await self._wait(send_s, httpx.WriteTimeout)
+            await self._wait_for_event(send_s, httpx.WriteTimeout)
 
     # Receiving; called by the event loop
 
@@ -319,7 +319,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     # Waiting
 
-    async def _wait(self, seconds: float | None, timeout_error: type[httpx.TimeoutException]) -> None:
+    async def _wait_for_event(self, seconds: float | None, timeout_error: type[httpx.TimeoutException]) -> None:
         """Wait for the next event of the connection."""
         if self._failure is not None:
             raise self._failure
