@@ -99,7 +99,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._failure = error
         self._keeps_alive = False
         self.abort()
-        self._wake()
+        self._wake_waiter()
 
     async def send_request(
         self, request: httpx.Request, read_s: float | None, send_s: float | None
@@ -212,7 +212,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         elif self._left >= BODY_BLOCK_SIZE:
             self._rest = LongBody(self._left)
         self._pause_reading_if_full()
-        self._wake()
+        self._wake_waiter()
 
     def _buffer_long_body(self, rest: LongBody, nbytes: int) -> None:
         rest.note(nbytes)
@@ -234,7 +234,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         if self._rest is not None and (piece := self._rest.take()):
             self._queue_body_piece(piece)
             self._pause_reading_if_full()
-            self._wake()
+            self._wake_waiter()
 
     def _pause_reading_if_full(self) -> None:
         is_open = not self._transport.is_closing()
@@ -259,7 +259,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             )
         self._keeps_alive = False
         self._is_blocked = False
-        self._wake()
+        self._wake_waiter()
 
     def pause_writing(self) -> None:
         """Stop sending, since the peer accepts no more data for now."""
@@ -268,7 +268,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         """Resume sending, because the peer accepts data again."""
         self._is_blocked = False
-        self._wake()
+        self._wake_waiter()
 
     # Parsing; called by httptools
 
@@ -333,7 +333,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         finally:
             self._waiter = None
 
-    def _wake(self) -> None:
+    def _wake_waiter(self) -> None:
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
