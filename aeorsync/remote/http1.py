@@ -220,12 +220,12 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._flush_long_body()
         elif not self._has_timer:
             self._has_timer = True
-            asyncio.get_running_loop().call_later(GATHER_S, self._end_gathering)
+            asyncio.get_running_loop().call_later(GATHER_S, self._on_flush_timer)
         if not rest.left:
             self._rest = None
             self._is_complete = True
 
-    def _end_gathering(self) -> None:
+    def _on_flush_timer(self) -> None:
         self._has_timer = False
         self._flush_long_body()
 
