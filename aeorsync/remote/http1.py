@@ -60,7 +60,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport = cast("asyncio.Transport", None)
         self._parser: httptools.HttpResponseParser = cast("httptools.HttpResponseParser", None)
         self._pieces: deque[bytes] = deque()
-        self._waiting = 0
+        self._buffered_bytes = 0
         self._non_body_bytes = 0
         self._failure: Exception | None = None
         self._has_head = self._is_complete = False
@@ -124,7 +124,7 @@ class Http1Connection(asyncio.BufferedProtocol):
                 else:
                     piece = self._pieces.popleft()
                 if not self._pieces:
-                    self._waiting = 0
+                    self._buffered_bytes = 0
                     self._resume_reading()
                 yield piece
             if self._is_complete:
@@ -139,7 +139,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._has_head = self._is_complete = self._is_sent = False
         # Bytes after the headers of a HEAD response could be a body or the next response.
         self._keeps_alive = self._may_have_body = method != "HEAD"
-        self._non_body_bytes = self._waiting = self._left = 0
+        self._non_body_bytes = self._buffered_bytes = self._left = 0
         self._rest = None
         self._pieces.clear()
         self._resume_reading()  # the previous response may be unread
@@ -238,7 +238,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _pause_reading_if_full(self) -> None:
         is_open = not self._transport.is_closing()
-        if self._waiting > MAX_BUFFERED and is_open and not self._is_paused:
+        if self._buffered_bytes > MAX_BUFFERED and is_open and not self._is_paused:
             self._is_paused = True
             self._transport.pause_reading()
 
@@ -308,7 +308,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _queue_body_piece(self, body: bytes) -> None:
         self._pieces.append(body)
-        self._waiting += len(body) + _PIECE_OVERHEAD
+        self._buffered_bytes += len(body) + _PIECE_OVERHEAD
 
     def on_message_complete(self) -> None:
         """End the response. An interim (1xx) response is followed by the final response."""
