@@ -71,7 +71,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._is_blocked = self._is_paused = False
         # Bytes of the body that the parser has not seen, if its length is known.
         self._left = 0
-        self._rest: LongBody | None = None
+        self._long_body: LongBody | None = None
         self._has_timer = False
         self._waiter: asyncio.Future[None] | None = None
 
@@ -140,7 +140,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         # Bytes after the headers of a HEAD response could be a body or the next response.
         self._keeps_alive = self._may_have_body = method != "HEAD"
         self._non_body_bytes = self._buffered_bytes = self._left = 0
-        self._rest = None
+        self._long_body = None
         self._pieces.clear()
         self._resume_reading()  # the previous response may be unread
 
@@ -190,13 +190,13 @@ class Http1Connection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         """Return the shared buffer, or that of a long body."""
         del sizehint
-        return self._buffer if self._rest is None else self._rest.room
+        return self._buffer if self._long_body is None else self._long_body.room
 
     def buffer_updated(self, nbytes: int) -> None:
         """Parse the received bytes, or add them to a long body."""
         self.last_received_at = asyncio.get_running_loop().time()
-        if self._rest is not None:
-            self._buffer_long_body(self._rest, nbytes)
+        if self._long_body is not None:
+            self._buffer_long_body(self._long_body, nbytes)
             return
         if self._parser is None or self._is_complete:
             self.fail(httpx.RemoteProtocolError("the peer sent data that was not requested"))
@@ -210,7 +210,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         if self._non_body_bytes > MAX_HEAD:
             self.fail(httpx.RemoteProtocolError("the response headers are too long"))
         elif self._left >= BODY_BLOCK_SIZE:
-            self._rest = LongBody(self._left)
+            self._long_body = LongBody(self._left)
         self._pause_reading_if_full()
         self._wake_waiter()
 
@@ -222,7 +222,7 @@ class Http1Connection(asyncio.BufferedProtocol):
             self._has_timer = True
             asyncio.get_running_loop().call_later(GATHER_S, self._on_flush_timer)
         if not rest.left:
-            self._rest = None
+            self._long_body = None
             self._is_complete = True
 
     def _on_flush_timer(self) -> None:
@@ -231,7 +231,7 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     def _flush_long_body(self) -> None:
         """Queue the accumulated part of a long body for the caller."""
-        if self._rest is not None and (piece := self._rest.take()):
+        if self._long_body is not None and (piece := self._long_body.take()):
             self._queue_body_piece(piece)
             self._pause_reading_if_full()
             self._wake_waiter()
