@@ -77,11 +77,11 @@ def _rejection_message(address: str, tries: int) -> str:
 
 
 async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
-    def begun() -> Exchange:
+    def start_exchange() -> Exchange:
         return Exchange(code, is_host=False, random=randomness.token_bytes)
 
     prefix = f"/invitations/{code.number}"
-    ours = await bridge.run(begun)
+    ours = await bridge.run(start_exchange)
     hello = await _post(connection, f"{prefix}/hello", HelloRequest(ours.message), HelloReply)
     secret: SharedSecret = await bridge.run(ours.agree, hello.message)
     request = TakeRequest(hello.exchange, secret.seal(msgspec.json.encode(guest)))
