@@ -158,7 +158,7 @@ class LivenessCheck:
         if self._probe_task is not None:
             self._probe_task.cancel()
 
-    def notice_sleep(self) -> None:
+    def drop_connections_after_sleep(self) -> None:
         """Drop all connections if this machine slept since the last check."""
         offset = self._now_offset()
         if abs(offset - self._offset) < _JUMP_S:
@@ -180,7 +180,7 @@ class LivenessCheck:
 
     def _check_all(self) -> None:
         self._timer = None
-        self.notice_sleep()
+        self.drop_connections_after_sleep()
         now = asyncio.get_running_loop().time()
         suspects, next_at = [], now + _CHECK_INTERVAL_S
         for exchange in list(self._exchanges.values()):

@@ -147,7 +147,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
     def _acquire_idle(self, origin: tuple[str, str, int]) -> Http1Connection | None:
         """Return the idle connection that was used last; None if none is usable."""
-        self._liveness.notice_sleep()
+        self._liveness.drop_connections_after_sleep()
         oldest = asyncio.get_running_loop().time() - self.keep_s
         while self._idle:
             line = self._idle.pop()
