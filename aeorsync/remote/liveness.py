@@ -110,7 +110,7 @@ class LivenessCheck:
         self._renew = renew
         self._times = times
         self._clock = clock or SystemClock()
-        self._offset = self._now_offset()
+        self._offset = self._wall_clock_offset()
         self._exchanges: dict[Http1Connection, _Exchange] = {}
         self._unresponsive_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -160,7 +160,7 @@ class LivenessCheck:
 
     def drop_connections_after_sleep(self) -> None:
         """Drop all connections if this machine slept since the last check."""
-        offset = self._now_offset()
+        offset = self._wall_clock_offset()
         if abs(offset - self._offset) < _JUMP_S:
             return
         self._offset = offset
@@ -168,7 +168,7 @@ class LivenessCheck:
         for line in list(self._exchanges):
             line.fail(httpx.ReadError("this machine slept, or its clock was set"))
 
-    def _now_offset(self) -> float:
+    def _wall_clock_offset(self) -> float:
         return self._clock.now_ms() / 1000 - self._clock.monotonic()
 
     def _schedule_check(self, at: float) -> None:
