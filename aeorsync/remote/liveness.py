@@ -205,7 +205,7 @@ class LivenessCheck:
         new_connection, error = await self._try_probe(suspects[0].url)
         for exchange in self._exchanges.values():
             exchange.update(clock())
-        if isinstance(error, httpx.ReadTimeout) and self._has_moved(began):
+        if isinstance(error, httpx.ReadTimeout) and self._has_traffic_since(began):
             return  # the network works, but is slow
         self._unresponsive_until = 0.0 if error is None else clock() + _UNRESPONSIVE_S
         silent = [exchange for exchange in suspects if self._is_silent(exchange, began)]
@@ -236,7 +236,7 @@ class LivenessCheck:
             # The caller retries its request, and sees the reason if that fails.
             return None, httpx.ReadError(str(error))
 
-    def _has_moved(self, since: float) -> bool:
+    def _has_traffic_since(self, since: float) -> bool:
         return any(exchange.moved_at > since for exchange in self._exchanges.values())
 
     def _is_silent(self, exchange: _Exchange, began: float) -> bool:
