@@ -201,7 +201,7 @@ class _Push:
         sent: set[bytes] = set()
         missing: set[bytes] = set()
         while True:
-            reply = await remote.offer(header, frames, missing)
+            reply = await remote.push_entries(header, frames, missing)
             context.check_peer(reply.node_id, reply.database)
             wanted = _parse_chunk_ids(reply.lacking)
             if not wanted or self.is_unnecessary(reply):

@@ -254,7 +254,7 @@ class PeerClient:
                 await receive(waiting)
         return missing
 
-    async def offer(
+    async def push_entries(
         self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]
     ) -> OfferReply:
         """Push a page of ENTRIES frames, and name the requested chunks that are missing here."""
