@@ -306,7 +306,7 @@ class _Push:
                 lost.update(batch.missing)
                 if batch.frames:
                     self._bytes += batch.bytes
-                    reply = await remote.offer_chunks(header, batch.frames)
+                    reply = await remote.push_chunks(header, batch.frames)
                     self._context.progress.record_transfer(batch.size, batch.bytes)
                     lost.update(await bridge.run(_check_rejected_chunks, repository, reply))
 

@@ -261,7 +261,7 @@ class PeerClient:
         lost = [framing.encode(Kind.MISSING, b"".join(missing))] if missing else []
         return await self._push("/sync/offer", header, [*entries, *lost], OfferReply)
 
-    async def offer_chunks(
+    async def push_chunks(
         self, header: OfferHeader, chunks: Sequence[Buffer]
     ) -> OfferedChunksReply:
         """Send chunks (CHUNK frames, or parts of them) that the peer requested after an offer."""
