@@ -89,7 +89,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._idle: list[Http1Connection] = []
         self._busy: set[Http1Connection] = set()
         self._times = times
-        self._liveness = LivenessCheck(self._probe, self._renew, times, clock)
+        self._liveness = LivenessCheck(self._probe, self._replace_idle_connections, times, clock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request; see `httpx.AsyncBaseTransport`."""
@@ -156,7 +156,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             line.abort()
         return None
 
-    def _renew(self, new_connection: Http1Connection | None) -> None:
+    def _replace_idle_connections(self, new_connection: Http1Connection | None) -> None:
         """Close all idle connections, and keep this one instead."""
         for line in self._idle:
             line.abort()
