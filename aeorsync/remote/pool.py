@@ -277,7 +277,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             sock.settimeout(0)
             sockets.enable_keepalive(sock)
             await connect(sock, socket_address)
-            if proxy is not None and (trust is not None or not proxy.relays):
+            if proxy is not None and (trust is not None or not proxy.forwards_plain_requests):
                 await proxy.open(sock, host, port)
                 proxy = None
             transport, line = await loop.create_connection(

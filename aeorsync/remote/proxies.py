@@ -56,7 +56,7 @@ class Proxy(NamedTuple):
         return f"the proxy {self.kind}://{self.host}:{self.port} of {self.variable}"
 
     @property
-    def relays(self) -> bool:
+    def forwards_plain_requests(self) -> bool:
         """Whether it forwards plain requests; other proxies only open tunnels."""
         return self.kind == "http"
 
@@ -70,7 +70,7 @@ class Proxy(NamedTuple):
 
     async def open(self, sock: socket.socket, host: str, port: int) -> None:
         """Open a tunnel to a server, over a connection to the proxy; OSError if that fails."""
-        if self.relays:
+        if self.forwards_plain_requests:
             await self._connect(sock, host, port)
         else:
             await self._socks_authenticate(sock)
