@@ -355,7 +355,7 @@ def _encode_head(request: httpx.Request, proxy: Proxy | None) -> bytes:
     before = b"" if proxy is None else b"http://" + request.url.netloc
     parts = [request.method.encode("ascii"), b" ", before, request.url.raw_path, b" HTTP/1.1\r\n"]
     if proxy is not None:
-        parts.append(proxy.fields)
+        parts.append(proxy.auth_headers)
     for name, value in request.headers.raw:
         if any(forbidden in name or forbidden in value for forbidden in _FORBIDDEN_BYTES):
             raise httpx.LocalProtocolError("a request header contains a line break")

@@ -61,7 +61,7 @@ class Proxy(NamedTuple):
         return self.kind == "http"
 
     @property
-    def fields(self) -> bytes:
+    def auth_headers(self) -> bytes:
         """The header lines with the login for an ``http`` proxy; empty without a login."""
         if not self.user:
             return b""
@@ -80,7 +80,7 @@ class Proxy(NamedTuple):
         loop = asyncio.get_running_loop()
         to = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         head = f"CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n".encode("ascii")
-        await loop.sock_sendall(sock, head + self.fields + b"\r\n")
+        await loop.sock_sendall(sock, head + self.auth_headers + b"\r\n")
         response = b""
         while b"\r\n\r\n" not in response:
             # The server behind the proxy sends nothing before the client does, so no bytes can
