@@ -71,12 +71,12 @@ class Proxy(NamedTuple):
     async def open(self, sock: socket.socket, host: str, port: int) -> None:
         """Open a tunnel to a server, over a connection to the proxy; OSError if that fails."""
         if self.forwards_plain_requests:
-            await self._connect(sock, host, port)
+            await self._http_connect(sock, host, port)
         else:
             await self._socks_authenticate(sock)
             await self._socks_connect(sock, host, port)
 
-    async def _connect(self, sock: socket.socket, host: str, port: int) -> None:
+    async def _http_connect(self, sock: socket.socket, host: str, port: int) -> None:
         loop = asyncio.get_running_loop()
         to = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         head = f"CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n".encode("ascii")
