@@ -59,7 +59,7 @@ class EventDecoder:
             # A CR at the very end may be the first half of CR LF; the next bytes will show.
             if found.end() == len(text) and found[0] == b"\r":
                 break
-            event = self._take_line(bytes(text[at : found.start()]))
+            event = self._handle_line(bytes(text[at : found.start()]))
             at = found.end()
             if event is not None:
                 events.append(event)
@@ -72,7 +72,7 @@ class EventDecoder:
             raise BadRequestError("a line of an event stream is too long")
         return events
 
-    def _take_line(self, line: bytes) -> ServerEvent | None:
+    def _handle_line(self, line: bytes) -> ServerEvent | None:
         if not line:
             return self._finish_event()
         field, _, value = line.partition(b":")
