@@ -109,7 +109,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             line = self._acquire_idle(origin) or await self._connect(origin, connect_s)
             self._busy.add(line)
             if self._members is not None and line.serial is not None:
-                self._members.vet(line.serial)
+                self._members.check_not_revoked(line.serial)
             self._liveness.begin(line, request)
             await line.send_request(request, limits.get("read"), limits.get("write"))
             self._liveness.check_response(line)

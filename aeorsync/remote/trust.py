@@ -96,7 +96,7 @@ class MemberTrust:
         self.others = others  # for all others
         # Called with the serial of a member's certificate before each request; raises an error if
         # it was revoked.
-        self.vet = check_not_revoked
+        self.check_not_revoked = check_not_revoked
 
 
 def tls_error(address: str, error: BaseException) -> UntrustedError | None:
