@@ -72,7 +72,7 @@ class Profiles:
         """Return the login with this name; None if there is none."""
         return self._load().get(name)
 
-    def names_of(self, url: str, key: str | None) -> list[str]:
+    def names_for_key(self, url: str, key: str | None) -> list[str]:
         """Return the names under which a key is stored for a server."""
         return [one.name for one in self.all() if (one.url, one.key) == (url, key)]
 

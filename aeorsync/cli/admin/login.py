@@ -184,7 +184,7 @@ def _preserve_replaced_profile(replaced_name: str, new: Target) -> None:
         )
     if not is_needed:
         return
-    copies = [name for name in profiles.names_of(old.url, old.key) if name != replaced_name]
+    copies = [name for name in profiles.names_for_key(old.url, old.key) if name != replaced_name]
     name = copies[0] if copies else profiles.unused_name(urlsplit(old.url).hostname or "node")
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
     say(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
@@ -201,7 +201,7 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
     old = profiles.get(name)
     if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
-    for other in profiles.names_of(old.url, old.key) if old.key else ():
+    for other in profiles.names_for_key(old.url, old.key) if old.key else ():
         text = f"another profile has the same key; to remove it: aeorsync logout --profile {other}"
         say(Text(text, "yellow"), err=True)
     if as_json:

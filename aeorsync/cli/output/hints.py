@@ -36,7 +36,7 @@ def access_revoked(node: Target) -> str:
 
 def _login_command(node: Target) -> str:
     """Return the command that replaces a login, in the profile that has its key."""
-    names = Profiles.find().names_of(node.url, node.key)
+    names = Profiles.find().names_for_key(node.url, node.key)
     flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
     return f"aeorsync login {node.url}{next(flags, '')}"
 
