@@ -13,7 +13,7 @@ from aeorsync.errors import UNREADABLE, AeorError, NotFoundError, UntrustedError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import any_certificate, load_trust, trust_cluster
 
-PATH: Final = "/system/authority.pem"
+CA_CERTIFICATE_PATH: Final = "/system/authority.pem"
 _DEADLINE_S: Final = 10.0
 
 
@@ -23,7 +23,7 @@ async def fetch_untrusted_ca(address: str) -> str | None:
     Returns None if the node does not publish one, or if another CA signed its certificate.
     """
     try:
-        body = await _get(address, PATH, any_certificate())
+        body = await _get(address, CA_CERTIFICATE_PATH, any_certificate())
         # Re-encode the certificate, so that only the fingerprinted bytes are trusted. Decoding
         # stops at the padding, but OpenSSL would also trust a certificate appended after it.
         ca_certificate = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
@@ -39,7 +39,7 @@ async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
     ``authorities`` is a PEM file of CAs to trust instead of the system's.
     """
     trust = None if authorities is None else load_trust(authorities)
-    return (await _get(address, PATH, trust)).decode("ascii", "replace")
+    return (await _get(address, CA_CERTIFICATE_PATH, trust)).decode("ascii", "replace")
 
 
 async def is_signed_by(address: str, ca_certificate: str) -> bool:

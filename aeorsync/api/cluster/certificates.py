@@ -15,7 +15,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.authorities import authority_of
 from aeorsync.core.auth.serials import Serial, format_serial
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.remote.authorities import PATH
+from aeorsync.remote.authorities import CA_CERTIFICATE_PATH
 from aeorsync.runtime import bridge
 
 MEDIA = "application/x-x509-ca-cert"
@@ -57,7 +57,7 @@ class CertificatesReply(ListReply, frozen=True):
     items: list[CertificateState]
 
 
-@routes.add("GET", PATH, access=Access.OPEN, media=(MEDIA,))
+@routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(MEDIA,))
 async def show_authority(call: Call) -> Response:
     """Download the cluster's CA certificate, for clients to trust."""
     authority = await bridge.run(authority_of, call.node.signing_key)
