@@ -53,7 +53,7 @@ from aeorsync.wire.limits import MAX_ERROR_BODY, MAX_JSON
 _KEEP_ALIVE_S: Final = 300.0
 TOKEN_REUSE_S: Final = 120.0
 # One event stream, four batches of chunks, a page, a probe and a wake-up call.
-_CONNECTIONS: Final = 8
+_DEFAULT_POOL_SIZE: Final = 8
 
 TokenFactory = Callable[[], str]
 """Creates a bearer token. This is cheap but not free."""
@@ -70,7 +70,7 @@ class Connection:
         mint: TokenFactory | None = None,
         transport: httpx.AsyncBaseTransport | None = None,
         trust: ssl.SSLContext | MemberTrust | None = None,
-        size: int = _CONNECTIONS,
+        size: int = _DEFAULT_POOL_SIZE,
         *,
         is_node: bool = False,
     ) -> None:
