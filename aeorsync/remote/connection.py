@@ -198,7 +198,7 @@ class Connection:
             try:
                 if response.status_code // 100 != HTTPStatus.OK // 100:
                     raise await self._error_from_response(response)
-                pieces = _decompressed(response, _throttle_stream(response.aiter_raw(), pace))
+                pieces = _decompress_stream(response, _throttle_stream(response.aiter_raw(), pace))
                 yield Answer(
                     response.status_code, response.headers, self._translate_stream_errors(pieces)
                 )
@@ -334,7 +334,7 @@ async def _throttle_stream(
         yield piece
 
 
-async def _decompressed(
+async def _decompress_stream(
     response: httpx.Response, pieces: AsyncIterator[bytes]
 ) -> AsyncIterator[bytes]:
     encoding = response.headers.get("Content-Encoding", "identity").lower()
