@@ -21,7 +21,7 @@ _POOL_SIZE: Final = 1 << 16
 """Maximum concurrent requests. It is effectively unlimited, as the other process has limits."""
 _KEEP_ALIVE_S: Final = 60.0
 _IDLE_S: Final = 600.0
-_TIMES: Final = LivenessTimeouts(reused_s=_IDLE_S, first_s=_IDLE_S)
+_LIVENESS_TIMEOUTS: Final = LivenessTimeouts(reused_s=_IDLE_S, first_s=_IDLE_S)
 """Disables liveness checks, because a process that has exited is soon replaced."""
 _UNFORWARDED_HEADERS: Final = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"upgrade", b"date", b"server"}
@@ -89,7 +89,7 @@ class Forwarder:
             trust = self._trust() if address.startswith("https:") else _NO_TLS
             self._address = address
             self._client = httpx.AsyncClient(
-                transport=ConnectionPool(trust, _POOL_SIZE, _KEEP_ALIVE_S, _TIMES), trust_env=False
+                transport=ConnectionPool(trust, _POOL_SIZE, _KEEP_ALIVE_S, _LIVENESS_TIMEOUTS), trust_env=False
             )
         return self._client
 
