@@ -27,7 +27,7 @@ _UNFORWARDED_HEADERS: Final = frozenset(
     {b"connection", b"keep-alive", b"transfer-encoding", b"expect", b"upgrade", b"date", b"server"}
 )
 """Hop-by-hop headers, and headers that each server adds itself."""
-_DOTS: Final = re.compile(r"(?<=/)\.\.?(?=/|\Z)")
+_DOT_SEGMENTS: Final = re.compile(r"(?<=/)\.\.?(?=/|\Z)")
 _NO_TLS: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 Fields = Sequence[tuple[bytes, bytes]]
 log = get_logger(__name__)
@@ -98,7 +98,7 @@ def _escape_path(path: bytes) -> bytes:
     """Return a path and query, escaped so that httpx does not modify them."""
     text = quote(path, safe=punctuation)
     route, mark, query = text.partition("?")
-    return (_DOTS.sub(lambda dots: "%2E" * len(dots[0]), route) + mark + query).encode()
+    return (_DOT_SEGMENTS.sub(lambda dots: "%2E" * len(dots[0]), route) + mark + query).encode()
 
 
 def _forwardable_headers(fields: Fields) -> Fields:
