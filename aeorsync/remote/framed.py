@@ -20,7 +20,7 @@ ChunkFetchMode = Literal["checked", "held", "own"]
 NO_BASES: Final[Bases] = {}
 
 
-async def frames(
+async def stream_frames(
     connection: Connection, request: Request, pace: Pacer | None = None
 ) -> AsyncGenerator[list[Frame], None]:
     """Send a request and yield the frames of its response as they arrive.
@@ -63,7 +63,7 @@ async def chunks(  # chunk IDs and transfer options
     if manner is not None:
         fields[CHUNKS_HEADER] = manner
     request = Request("POST", "/sync/chunks", body, fields)
-    async with aclosing(frames(connection, request, pace)) as batches:
+    async with aclosing(stream_frames(connection, request, pace)) as batches:
         async for batch in batches:
             found = [chunk for chunk in map(read_chunk, batch) if chunk is not None]
             for chunk in found:

@@ -320,7 +320,7 @@ class PeerClient:
         request = Request("POST", path, body, {"Accept": FRAMES_TYPE, **headers})
         async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
             pace = partial(self.throttle.pay, timer=timer)
-            async with aclosing(framed.frames(self.connection, request, pace)) as batches:
+            async with aclosing(framed.stream_frames(self.connection, request, pace)) as batches:
                 async for batch in batches:
                     found += batch
                     size += sum(FRAME_COST + len(frame.payload) for frame in batch)

@@ -265,7 +265,7 @@ class SyncCalls(Caller):
         fields = {"Content-Type": IDS_TYPE, "Accept": FRAMES_TYPE, "Accept-Encoding": "zstd"}
         found: dict[bytes, bytes] = {}
         request = Request("POST", "/blobs/parts", b"".join(ids), fields)
-        async with aclosing(framed.frames(self._connection, request)) as batches:
+        async with aclosing(framed.stream_frames(self._connection, request)) as batches:
             async for batch in batches:
                 self._has_responded = True
                 found.update(parse_parts(one.payload) for one in batch if one.kind is Kind.PARTS)
