@@ -40,7 +40,7 @@ async def stream_frames(
     decoder.finish()
 
 
-async def chunks(  # chunk IDs and transfer options
+async def fetch_chunks(  # chunk IDs and transfer options
     connection: Connection,
     ids: Sequence[bytes],
     bases: Bases = NO_BASES,

@@ -227,14 +227,14 @@ class PeerClient:
     ) -> set[bytes]:
         """Fetch chunks and pass them to ``receive`` as they arrive, a few MiB at a time.
 
-        Returns the IDs of the chunks that the peer lacks. See `framed.chunks` for the other
+        Returns the IDs of the chunks that the peer lacks. See `framed.fetch_chunks` for the other
         arguments.
         """
         missing = set(ids)
         waiting: list[Chunk | Delta] = []
         size = 0
         async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
-            incoming = framed.chunks(
+            incoming = framed.fetch_chunks(
                 self.connection,
                 ids,
                 bases if self.deltas else framed.NO_BASES,

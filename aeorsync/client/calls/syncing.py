@@ -417,7 +417,7 @@ class SyncCalls(Caller):
     async def _chunks(
         self, ids: Sequence[bytes], bases: Bases | None, *, checked: bool
     ) -> AsyncGenerator[Sequence[Chunk | Delta], None]:
-        coming = framed.chunks(
+        coming = framed.fetch_chunks(
             self._connection,
             list(dict.fromkeys(ids)),
             bases if bases and await self.knows_deltas() else framed.NO_BASES,
