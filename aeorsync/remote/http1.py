@@ -30,7 +30,7 @@ _MAX_SEPARATE_PIECES: Final = 16
 _INLINE_BODY_SIZE: Final = 64 * KIB
 """A body below this size is sent together with its head; a longer one is written by itself."""
 _WRITE_AHEAD: Final = 256 * KIB
-_INFORMATIONAL: Final = 200
+_FIRST_FINAL_STATUS: Final = 200
 _FIRST_ERROR_STATUS: Final = 400
 _NO_BODY: Final = (204, 304)
 
@@ -286,7 +286,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def on_headers_complete(self) -> None:
         """Store the status, and find out how the body ends."""
         status = self._parser.get_status_code()
-        if status < _INFORMATIONAL:
+        if status < _FIRST_FINAL_STATUS:
             self.got_continue = True
             return
         self.status = status
