@@ -32,7 +32,7 @@ _INLINE_BODY_SIZE: Final = 64 * KIB
 _WRITE_AHEAD: Final = 256 * KIB
 _FIRST_FINAL_STATUS: Final = 200
 _FIRST_ERROR_STATUS: Final = 400
-_NO_BODY: Final = (204, 304)
+_NO_BODY_STATUSES: Final = (204, 304)
 
 
 class Http1Connection(asyncio.BufferedProtocol):
@@ -294,10 +294,10 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._keeps_alive = self._keeps_alive and self._parser.should_keep_alive()
         values = {name.lower(): value for name, value in self.fields}
         is_chunked, length = b"transfer-encoding" in values, values.get(b"content-length")
-        self._has_end = status in _NO_BODY or is_chunked or length is not None
+        self._has_end = status in _NO_BODY_STATUSES or is_chunked or length is not None
         if not self._may_have_body:
             self._is_complete = True
-        elif length is not None and not is_chunked and status not in _NO_BODY:
+        elif length is not None and not is_chunked and status not in _NO_BODY_STATUSES:
             self._left = int(length)
 
     def on_body(self, body: bytes) -> None:
