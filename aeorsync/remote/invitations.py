@@ -40,7 +40,7 @@ _PAUSE_S: Final = 2.0
 _DEADLINE_S: Final = 15.0
 
 
-def is_too_old(error: AeorError) -> bool:
+def is_unsupported_by_node(error: AeorError) -> bool:
     """Whether an error came from a node that is too old to support invitation codes."""
     return error.told == "no such endpoint"
 
@@ -57,7 +57,7 @@ async def redeem_invitation(address: str, code: Code, guest: Guest) -> Welcome:
         except StaleError:  # many other exchanges started meanwhile
             return await _redeem(connection, code, guest)
     except (UnauthorizedError, NotFoundError) as error:
-        if is_too_old(error):
+        if is_unsupported_by_node(error):
             text = f"{address} runs an older version, which does not support invitation codes"
             raise UnauthorizedError(text) from error
         tries = error.details.get("tries_left")

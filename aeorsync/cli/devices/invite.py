@@ -128,12 +128,12 @@ def invite(
 
 def _create_invitation(target: Target, body: dict[str, Any]) -> JsonResponse:
     from aeorsync.cli.node_call import send_request  # noqa: PLC0415
-    from aeorsync.remote.invitations import is_too_old  # noqa: PLC0415
+    from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
     try:
         return send_request(target, "POST", "/invitations", body)
     except CommandError as error:
-        if not (isinstance(error.__cause__, AeorError) and is_too_old(error.__cause__)):
+        if not (isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__)):
             raise
         text = (
             f"{target.url} runs an older version that does not support invitation codes. "
