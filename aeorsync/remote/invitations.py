@@ -90,7 +90,7 @@ async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
     )
     if plaintext is None:
         raise UntrustedError(f"{connection.address} does not know this code; nothing was stored")
-    return _read(connection, plaintext, Welcome)
+    return _read_json(connection, plaintext, Welcome)
 
 
 async def _post_with_retries(connection: Connection, path: str, request: TakeRequest) -> TakeReply:
@@ -107,12 +107,12 @@ async def _post_with_retries(connection: Connection, path: str, request: TakeReq
 
 async def _post(connection: Connection, path: str, body: object, shape: type[T]) -> T:
     data = msgspec.json.encode(body)
-    return _read(
+    return _read_json(
         connection, await connection.call("POST", path, data, deadline_s=_DEADLINE_S), shape
     )
 
 
-def _read(connection: Connection, data: bytes, shape: type[T]) -> T:
+def _read_json(connection: Connection, data: bytes, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=shape)
     except UNREADABLE as error:
