@@ -35,7 +35,7 @@ from aeorsync.wire.headers import PULSE, read_pulse
 
 _CHECK_INTERVAL_S: Final = 2.0
 """Maximum seconds between checks of the connections in use."""
-_JUMP_S: Final = 3.0
+_CLOCK_JUMP_S: Final = 3.0
 """If the wall clock moves by so many seconds against the monotonic one, the machine slept or the
 clock was set."""
 
@@ -161,7 +161,7 @@ class LivenessCheck:
     def drop_connections_after_sleep(self) -> None:
         """Drop all connections if this machine slept since the last check."""
         offset = self._wall_clock_offset()
-        if abs(offset - self._offset) < _JUMP_S:
+        if abs(offset - self._offset) < _CLOCK_JUMP_S:
             return
         self._offset = offset
         self._renew(None)
