@@ -44,7 +44,7 @@ _UNRESPONSIVE_S: Final = 5.0
 """Seconds after a failed probe during which requests use a shorter timeout."""
 _MIN_STREAM_IDLE_S: Final = 4.0
 """Minimum idle timeout of a stream, regardless of its heartbeat interval."""
-_PULSE: Final = PULSE.lower().encode()
+_HEARTBEAT_HEADER: Final = PULSE.lower().encode()
 
 
 class LivenessTimeouts(NamedTuple):
@@ -249,7 +249,7 @@ class LivenessCheck:
 def _heartbeat_interval(line: Http1Connection) -> int:
     """Return the heartbeat interval that a stream announces in seconds, or 0 if none."""
     for name, value in line.fields:
-        if name.lower() == _PULSE:
+        if name.lower() == _HEARTBEAT_HEADER:
             return read_pulse(value.decode("latin-1"))
     return 0
 
