@@ -57,7 +57,7 @@ class LivenessTimeouts(NamedTuple):
     lost_s: float = 5.0
 
 
-class _Exchange:
+class _ExchangeLiveness:
     """The liveness state of one running exchange."""
 
     __slots__ = ("has_body", "is_owed", "limit_s", "line", "moved_at", "since", "taken", "url")
@@ -111,7 +111,7 @@ class LivenessCheck:
         self._times = times
         self._clock = clock or SystemClock()
         self._offset = self._wall_clock_offset()
-        self._exchanges: dict[Http1Connection, _Exchange] = {}
+        self._exchanges: dict[Http1Connection, _ExchangeLiveness] = {}
         self._unresponsive_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._probe_task: asyncio.Task[None] | None = None
@@ -130,7 +130,7 @@ class LivenessCheck:
         ):
             request.headers["Expect"] = "100-continue"
         now = asyncio.get_running_loop().time()
-        exchange = self._exchanges[line] = _Exchange(line, request, self._times, now)
+        exchange = self._exchanges[line] = _ExchangeLiveness(line, request, self._times, now)
         if self.is_unresponsive:
             exchange.limit_s = self._times.reused_s
         self._schedule_check(now + (exchange.limit_s or _CHECK_INTERVAL_S))
@@ -198,7 +198,7 @@ class LivenessCheck:
         if self._exchanges:
             self._schedule_check(next_at)
 
-    async def _probe_and_drop(self, suspects: list[_Exchange]) -> None:
+    async def _probe_and_drop(self, suspects: list[_ExchangeLiveness]) -> None:
         """Probe over a new connection, and drop silent connections according to the result."""
         clock = asyncio.get_running_loop().time
         began = clock()
@@ -239,10 +239,10 @@ class LivenessCheck:
     def _has_traffic_since(self, since: float) -> bool:
         return any(exchange.moved_at > since for exchange in self._exchanges.values())
 
-    def _is_silent(self, exchange: _Exchange, began: float) -> bool:
+    def _is_silent(self, exchange: _ExchangeLiveness, began: float) -> bool:
         return self._exchanges.get(exchange.line) is exchange and exchange.since <= began
 
-    def _is_heartbeat_due(self, exchange: _Exchange) -> bool:
+    def _is_heartbeat_due(self, exchange: _ExchangeLiveness) -> bool:
         return exchange.is_owed and (self.sends_continue or not exchange.has_body)
 
 
