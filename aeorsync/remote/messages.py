@@ -52,7 +52,7 @@ CALL_TIMEOUT_S: Final = 30.0
 """Timeout in seconds for a call with a small response."""
 DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync"}
 """The default headers of every request."""
-_ERROR_TEXT: Final = 500
+_MAX_ERROR_LENGTH: Final = 500
 _LINES: Final = 20
 _ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
 NOT_A_NODE_HINT: Final = (
@@ -206,11 +206,11 @@ def _read_body(body: bytes) -> _ErrorBody:
         decoded = msgspec.json.decode(body, type=_ErrorBody)
     except UNREADABLE:
         decoded = _ErrorBody(
-            "" if _is_html(body) else body[:_ERROR_TEXT].decode("utf-8", "replace")
+            "" if _is_html(body) else body[:_MAX_ERROR_LENGTH].decode("utf-8", "replace")
         )
-    error, message = (redact(text[:_ERROR_TEXT]) for text in (decoded.error, decoded.message))
-    lines = tuple(redact(line[:_ERROR_TEXT]) for line in decoded.lines[:_LINES])
-    found = redact(decoded.fingerprint[:_ERROR_TEXT])
+    error, message = (redact(text[:_MAX_ERROR_LENGTH]) for text in (decoded.error, decoded.message))
+    lines = tuple(redact(line[:_MAX_ERROR_LENGTH]) for line in decoded.lines[:_LINES])
+    found = redact(decoded.fingerprint[:_MAX_ERROR_LENGTH])
     return msgspec.structs.replace(
         decoded, error=error, message=message, lines=lines, fingerprint=found
     )
