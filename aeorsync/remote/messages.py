@@ -53,7 +53,7 @@ CALL_TIMEOUT_S: Final = 30.0
 DEFAULT_HEADERS: Final = {"Accept-Encoding": "identity", "User-Agent": "aeorsync"}
 """The default headers of every request."""
 _MAX_ERROR_LENGTH: Final = 500
-_LINES: Final = 20
+_MAX_ERROR_LINES: Final = 20
 _ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
 NOT_A_NODE_HINT: Final = (
     "the response came from a proxy in front of the node, or from a server that is not a node"
@@ -209,7 +209,7 @@ def _read_body(body: bytes) -> _ErrorBody:
             "" if _is_html(body) else body[:_MAX_ERROR_LENGTH].decode("utf-8", "replace")
         )
     error, message = (redact(text[:_MAX_ERROR_LENGTH]) for text in (decoded.error, decoded.message))
-    lines = tuple(redact(line[:_MAX_ERROR_LENGTH]) for line in decoded.lines[:_LINES])
+    lines = tuple(redact(line[:_MAX_ERROR_LENGTH]) for line in decoded.lines[:_MAX_ERROR_LINES])
     found = redact(decoded.fingerprint[:_MAX_ERROR_LENGTH])
     return msgspec.structs.replace(
         decoded, error=error, message=message, lines=lines, fingerprint=found
