@@ -58,7 +58,7 @@ _ORIGIN_PATTERN: Final = re.compile(r"https?://[^\s/?#]{1,255}", re.IGNORECASE)
 NOT_A_NODE_HINT: Final = (
     "the response came from a proxy in front of the node, or from a server that is not a node"
 )
-_KNOWN: Final = frozenset(HTTPStatus)
+_KNOWN_STATUSES: Final = frozenset(HTTPStatus)
 
 _ERRORS_BY_STATUS: Final[dict[int, type[AeorError]]] = {
     HTTPStatus.BAD_REQUEST: BadRequestError,
@@ -223,7 +223,7 @@ def _fallback_error_reason(status: int, body: bytes, location: str) -> str:
         return f"it redirects to {redact(origin[0])}; use that address"
     if not _is_html(body):
         return "no reason given"
-    phrase = HTTPStatus(status).phrase if status in _KNOWN else "no reason given"
+    phrase = HTTPStatus(status).phrase if status in _KNOWN_STATUSES else "no reason given"
     return f"{phrase} (a web page): {NOT_A_NODE_HINT}"
 
 
