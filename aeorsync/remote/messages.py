@@ -140,7 +140,7 @@ def error_from_response(
     ``wait`` and ``location`` are the ``Retry-After`` and ``Location`` headers, or empty. ``body``
     may be truncated.
     """
-    decoded = _read_body(body)
+    decoded = _read_error_body(body)
     reason = decoded.error or decoded.message or _fallback_error_reason(status, body, location)
     text = f"{address} responded with {status}: {reason}"
     pause = int(wait) if wait.isdecimal() and len(wait) < 6 else None  # noqa: PLR2004
@@ -200,7 +200,7 @@ class _ErrorBody(msgspec.Struct, frozen=True):
     missing_nodes: tuple[int, ...] = ()  # IDs of the nodes that did not acknowledge it
 
 
-def _read_body(body: bytes) -> _ErrorBody:
+def _read_error_body(body: bytes) -> _ErrorBody:
     """Decode the body of an error response, and make its strings safe to display."""
     try:
         decoded = msgspec.json.decode(body, type=_ErrorBody)

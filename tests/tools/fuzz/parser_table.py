@@ -402,7 +402,7 @@ ANSWERS: Final[tuple[type, ...]] = (
 
 def answers(data: bytes) -> object:
     """An answer of a peer, as every shape that it may have."""
-    remote_asking._read_body(data)
+    remote_asking._read_error_body(data)
     error_from_frame(REMOTE.address, data)
     found = 0
     for shape in ANSWERS:
