@@ -210,7 +210,7 @@ class PeerClient:
         takes_inline = held and not lists and self.encoding is Encoding.ZSTD
         path = f"/sync/diff{diff_query(mark, held[0] if held and takes_inline else None)}"
         frames, _ = await self._fetch_frames(path, body, headers)
-        same = None if mark is None or cursor is None else read_same(frames)
+        same = None if mark is None or cursor is None else read_unchanged_reply(frames)
         if same is None or mark is None or cursor is None:
             page = read_page(self.address, frames)
             self.deltas = page.header.deltas
@@ -350,7 +350,7 @@ def _memory_size(chunk: Chunk | Delta) -> int:
     return len(chunk.stored) if isinstance(chunk, Chunk) else chunk.size
 
 
-def read_same(frames: Sequence[Frame]) -> Same | None:
+def read_unchanged_reply(frames: Sequence[Frame]) -> Same | None:
     """Return the short "nothing changed" response, or None if the frames are a full page."""
     if len(frames) != 1 or frames[0].kind is not Kind.END:
         return None

@@ -80,7 +80,7 @@ from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
 from aeorsync.remote.framed import error_from_frame
-from aeorsync.remote.peer import read_nodes, read_page, read_same
+from aeorsync.remote.peer import read_nodes, read_page, read_unchanged_reply
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
@@ -766,7 +766,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "page that says little",
-        lambda data: read_same([framing.Frame(framing.Kind.END, data)]),
+        lambda data: read_unchanged_reply([framing.Frame(framing.Kind.END, data)]),
         [PACK(brief.Same(7, 1, same=True))],
         ("remote.peer:read_same", "remote.framed:read_chunk"),
         PACK,
