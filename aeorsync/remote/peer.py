@@ -212,7 +212,7 @@ class PeerClient:
         frames, _ = await self._fetch_frames(path, body, headers)
         same = None if mark is None or cursor is None else read_unchanged_reply(frames)
         if same is None or mark is None or cursor is None:
-            page = read_page(self.address, frames)
+            page = read_diff_page(self.address, frames)
             self.deltas = page.header.deltas
             return page
         header = DiffHeader(same.node_id, same.database, mark.root_hash)
@@ -360,7 +360,7 @@ def read_unchanged_reply(frames: Sequence[Frame]) -> Same | None:
         raise BadRequestError(f"a page without a header is malformed: {error}") from error
 
 
-def read_page(address: str, frames: Sequence[Frame]) -> DiffPage:
+def read_diff_page(address: str, frames: Sequence[Frame]) -> DiffPage:
     """Return the page in some frames; the decoder has checked that END is the last of them."""
     if len(frames) < 2 or frames[0].kind is not Kind.HEADER:  # noqa: PLR2004
         raise BadRequestError(f"{address} sent a page without a header")

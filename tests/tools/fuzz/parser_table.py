@@ -80,7 +80,7 @@ from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
 from aeorsync.remote.framed import error_from_frame
-from aeorsync.remote.peer import read_nodes, read_page, read_unchanged_reply
+from aeorsync.remote.peer import read_nodes, read_diff_page, read_unchanged_reply
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
@@ -312,7 +312,7 @@ def page(data: bytes) -> object:
     found = framing.Decoder(1 << 16)
     some = found.feed(data)
     found.finish()
-    told_ = read_page("http://peer", some)
+    told_ = read_diff_page("http://peer", some)
     for part in told_.parts:
         for key, entry in plan._parse_items(part):
             paths.parse_key(key, allow_system=True)
