@@ -286,7 +286,7 @@ class PeerClient:
         requested = set(names)
         headers = {"Content-Type": IDS_TYPE}
         frames, size = await self._fetch_frames("/sync/nodes", b"".join(names), headers)
-        return read_nodes(self.address, frames, requested, size)
+        return read_tree_nodes(self.address, frames, requested, size)
 
     async def events(
         self, node_id: int, heartbeat_s: int, on_heartbeat: Callable[[float], None]
@@ -376,7 +376,7 @@ def read_diff_page(address: str, frames: Sequence[Frame]) -> DiffPage:
     return DiffPage(header, parts, end, inline)
 
 
-def read_nodes(
+def read_tree_nodes(
     address: str, frames: Sequence[Frame], requested: AbstractSet[bytes], size: int
 ) -> TreeNodesResponse:
     """Return the tree nodes in frames of ``size`` bytes, rejecting unrequested ones."""

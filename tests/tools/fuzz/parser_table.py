@@ -80,7 +80,7 @@ from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
 from aeorsync.remote.framed import error_from_frame
-from aeorsync.remote.peer import read_nodes, read_diff_page, read_unchanged_reply
+from aeorsync.remote.peer import read_tree_nodes, read_diff_page, read_unchanged_reply
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
@@ -322,7 +322,7 @@ def page(data: bytes) -> object:
 
 def node_answer(data: bytes) -> object:
     some = framing.Decoder(1 << 16).feed(data)
-    return read_nodes("http://peer", some, {HASH, hashing.node_id(LEAF)}, len(data))
+    return read_tree_nodes("http://peer", some, {HASH, hashing.node_id(LEAF)}, len(data))
 
 
 NODES: Final = (

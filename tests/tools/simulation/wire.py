@@ -22,7 +22,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.errors import NotFoundError, UnavailableError
-from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, read_nodes
+from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, read_tree_nodes
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import DeltaEncoder
@@ -178,7 +178,7 @@ class Wire:
                 Frame(Kind.END, pack({})),
             ]
 
-        return read_nodes(self.address, self._carry(answer), set(names), 0)
+        return read_tree_nodes(self.address, self._carry(answer), set(names), 0)
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         del node_id, repair
