@@ -2,7 +2,7 @@
 
 httpx's own transport passes a body through a dozen layers of Python, 64 KiB at a time. That costs
 more than receiving, hashing and storing the body together. This transport passes all received
-data, up to `BUFFER` bytes, through one layer (`remote.http1`).
+data, up to `READ_BUFFER_SIZE` bytes, through one layer (`remote.http1`).
 
 This module also resolves names and connects sockets. uvloop's functions drop the scope of
 link-local addresses (``fe80::1%eth0``), which makes them unusable. Multicast DNS, which needs no
@@ -30,7 +30,7 @@ from aeorsync.runtime import sockets
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
 
-BUFFER: Final = MIB
+READ_BUFFER_SIZE: Final = MIB
 """Maximum bytes read from a connection at a time."""
 _HEAD_START_S: Final = 0.25
 """Delay before the next address of a host is tried in parallel."""
@@ -55,7 +55,7 @@ class _ThreadBuffer(threading.local):
     """The read buffer that all connections of a thread share."""
 
     def __init__(self) -> None:
-        self.buffer = memoryview(bytearray(BUFFER))
+        self.buffer = memoryview(bytearray(READ_BUFFER_SIZE))
 
 
 _thread_buffer: Final = _ThreadBuffer()
