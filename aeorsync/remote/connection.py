@@ -34,7 +34,7 @@ from aeorsync.remote.messages import (
     Request,
     error_from_response,
 )
-from aeorsync.remote.pool import STREAM, ConnectionPool
+from aeorsync.remote.pool import STREAM_EXTENSION, ConnectionPool
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, system_trust, tls_error
 from aeorsync.runtime.redact import redact
@@ -216,7 +216,7 @@ class Connection:
             content=cast("bytes | AsyncIterator[bytes] | None", body),
             headers=headers,
             timeout=httpx.Timeout(original.idle_s, connect=CONNECT_TIMEOUT_S),
-            extensions={STREAM: original.is_stream},
+            extensions={STREAM_EXTENSION: original.is_stream},
         )
         # httpx also accepts a full URL as the path, which would send the key to another host.
         own = self._client.base_url

@@ -36,7 +36,7 @@ _HEAD_START_S: Final = 0.25
 """Delay before the next address of a host is tried in parallel."""
 _RETRY_ADDRESSES_S: Final = 2.0
 """Time after which all addresses are tried again, in addition to attempts that still run."""
-STREAM: Final = "aeorsync stream"
+STREAM_EXTENSION: Final = "aeorsync stream"
 """The request extension that makes a response count toward `MAX_STREAMS`."""
 MAX_STREAMS: Final = 256
 """Maximum concurrent long-lived responses, such as event streams, separate from `size`."""
@@ -94,7 +94,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request; see `httpx.AsyncBaseTransport`."""
         limits: dict[str, float | None] = request.extensions.get("timeout", {})
-        semaphore = self._free_streams if request.extensions.get(STREAM) else self._free
+        semaphore = self._free_streams if request.extensions.get(STREAM_EXTENSION) else self._free
         try:
             async with asyncio.timeout(limits.get("pool")):
                 await semaphore.acquire()
