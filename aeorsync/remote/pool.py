@@ -40,7 +40,7 @@ STREAM_EXTENSION: Final = "aeorsync stream"
 """The request extension that makes a response count toward `MAX_STREAMS`."""
 MAX_STREAMS: Final = 256
 """Maximum concurrent long-lived responses, such as event streams, separate from `size`."""
-_DIRECT_S: Final = 3.0
+_DIRECT_TIMEOUT_S: Final = 3.0
 """Timeout for a direct connection before a proxy is tried."""
 _PROXY_ERROR_STATUS: Final = 500
 """The lowest status with which a proxy reports an unreachable server."""
@@ -195,7 +195,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
     async def _connect_direct_or_proxy(self, origin: tuple[str, str, int]) -> Http1Connection:
         if self._proxy is not None and self._proxy.is_fallback:
             try:
-                async with asyncio.timeout(_DIRECT_S):
+                async with asyncio.timeout(_DIRECT_TIMEOUT_S):
                     return await self._connect_fastest(origin, None)
             except OSError:
                 pass
