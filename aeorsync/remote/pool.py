@@ -116,7 +116,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         except BaseException:
             self._release(line, semaphore)
             raise
-        body = _Body(self, line, semaphore, limits.get("read"))
+        body = _ResponseBody(self, line, semaphore, limits.get("read"))
         return httpx.Response(line.status, headers=line.fields, stream=body)
 
     async def aclose(self) -> None:
@@ -294,7 +294,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         return line
 
 
-class _Body(httpx.AsyncByteStream):
+class _ResponseBody(httpx.AsyncByteStream):
     """The body of a response. Closing it returns the connection to the pool."""
 
     def __init__(
