@@ -27,7 +27,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.limits import MAX_HEAD
 
-_PORT: Final = 1080
+_DEFAULT_PORT: Final = 1080
 _LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 _KINDS: Final = ("http", "socks5", "socks5h")
 _SOCKS: Final = 5
@@ -157,7 +157,7 @@ def _parse(variable: str, text: str) -> Proxy:
     if not host or parts.scheme not in _KINDS:
         raise unsupported
     user, password = unquote(parts.username or ""), unquote(parts.password or "")
-    return Proxy(parts.scheme, host, port or _PORT, user, password, variable)
+    return Proxy(parts.scheme, host, port or _DEFAULT_PORT, user, password, variable)
 
 
 def _matches_no_proxy(host: str, no_proxy: str) -> bool:
