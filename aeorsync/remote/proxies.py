@@ -29,7 +29,7 @@ from aeorsync.wire.limits import MAX_HEAD
 
 _DEFAULT_PORT: Final = 1080
 _LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
-_KINDS: Final = ("http", "socks5", "socks5h")
+_SCHEMES: Final = ("http", "socks5", "socks5h")
 _SOCKS: Final = 5
 _REASONS: Final = {
     2: "its rules do not allow the connection",
@@ -144,7 +144,7 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
 
 
 def _parse(variable: str, text: str) -> Proxy:
-    known = ", ".join(f"{kind}://" for kind in _KINDS)
+    known = ", ".join(f"{kind}://" for kind in _SCHEMES)
     unsupported = BadRequestError(
         f"{variable} is not a supported proxy URL, which begins with one of {known}. To "
         "connect without a proxy, add the server to NO_PROXY"
@@ -154,7 +154,7 @@ def _parse(variable: str, text: str) -> Proxy:
         host, port = parts.hostname, parts.port
     except ValueError as error:
         raise unsupported from error
-    if not host or parts.scheme not in _KINDS:
+    if not host or parts.scheme not in _SCHEMES:
         raise unsupported
     user, password = unquote(parts.username or ""), unquote(parts.password or "")
     return Proxy(parts.scheme, host, port or _DEFAULT_PORT, user, password, variable)
