@@ -30,7 +30,7 @@ from aeorsync.wire.limits import MAX_HEAD
 _DEFAULT_PORT: Final = 1080
 _LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 _SCHEMES: Final = ("http", "socks5", "socks5h")
-_SOCKS: Final = 5
+_SOCKS_VERSION: Final = 5
 _REASONS: Final = {
     2: "its rules do not allow the connection",
     3: "it cannot reach that network",
@@ -97,7 +97,7 @@ class Proxy(NamedTuple):
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(sock, b"\x05\x02\x00\x02" if self.user else b"\x05\x01\x00")
         version, auth_method = await _read(sock, 2)
-        if version != _SOCKS or auth_method not in {0, 2}:
+        if version != _SOCKS_VERSION or auth_method not in {0, 2}:
             raise OSError(None, "it requires a login, or is not a SOCKS5 proxy")
         if auth_method:
             user, password = self.user.encode()[:255], self.password.encode()[:255]
