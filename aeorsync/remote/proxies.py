@@ -31,7 +31,7 @@ _DEFAULT_PORT: Final = 1080
 _LOCAL_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 _SCHEMES: Final = ("http", "socks5", "socks5h")
 _SOCKS_VERSION: Final = 5
-_REASONS: Final = {
+_SOCKS_ERRORS: Final = {
     2: "its rules do not allow the connection",
     3: "it cannot reach that network",
     4: "it cannot reach that host",
@@ -120,7 +120,7 @@ class Proxy(NamedTuple):
         _, result, _, kind = await _read(sock, 4)
         if result:
             raise OSError(
-                None, _REASONS.get(result, f"it rejected the connection (SOCKS error {result})")
+                None, _SOCKS_ERRORS.get(result, f"it rejected the connection (SOCKS error {result})")
             )
         size = {1: 4, 4: 16}.get(kind) or (await _read(sock, 1))[0]
         await _read(sock, size + 2)
