@@ -96,14 +96,14 @@ class Proxy(NamedTuple):
     async def _socks_authenticate(self, sock: socket.socket) -> None:
         loop = asyncio.get_running_loop()
         await loop.sock_sendall(sock, b"\x05\x02\x00\x02" if self.user else b"\x05\x01\x00")
-        version, auth_method = await _read(sock, 2)
+        version, auth_method = await _read_exactly(sock, 2)
         if version != _SOCKS_VERSION or auth_method not in {0, 2}:
             raise OSError(None, "it requires a login, or is not a SOCKS5 proxy")
         if auth_method:
             user, password = self.user.encode()[:255], self.password.encode()[:255]
             login = b"\x01%c%b%c%b" % (len(user), user, len(password), password)
             await loop.sock_sendall(sock, login)
-            if (await _read(sock, 2))[1]:
+            if (await _read_exactly(sock, 2))[1]:
                 raise OSError(None, "it rejected the login")
 
     async def _socks_connect(self, sock: socket.socket, host: str, port: int) -> None:
@@ -117,13 +117,13 @@ class Proxy(NamedTuple):
             name = host.encode("ascii")[:255]
             destination = b"\x03%c%b" % (len(name), name)
         await loop.sock_sendall(sock, b"\x05\x01\x00" + destination + port.to_bytes(2, "big"))
-        _, result, _, kind = await _read(sock, 4)
+        _, result, _, kind = await _read_exactly(sock, 4)
         if result:
             raise OSError(
                 None, _SOCKS_ERRORS.get(result, f"it rejected the connection (SOCKS error {result})")
             )
-        size = {1: 4, 4: 16}.get(kind) or (await _read(sock, 1))[0]
-        await _read(sock, size + 2)
+        size = {1: 4, 4: 16}.get(kind) or (await _read_exactly(sock, 1))[0]
+        await _read_exactly(sock, size + 2)
 
 
 def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Proxy | None:
@@ -180,7 +180,7 @@ def _matches_no_proxy(host: str, no_proxy: str) -> bool:
     return False
 
 
-async def _read(sock: socket.socket, size: int) -> bytes:
+async def _read_exactly(sock: socket.socket, size: int) -> bytes:
     """Read exactly ``size`` bytes."""
     data = b""
     while len(data) < size:
