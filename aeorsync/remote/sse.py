@@ -17,7 +17,7 @@ from aeorsync.wire.limits import MIB
 
 EVENT_STREAM_HEADERS: Final = {"Accept": "text/event-stream", PULSE: "2"}
 """Request headers for an event stream. They ask for regular heartbeats."""
-MAX_EVENT = MIB
+MAX_EVENT_SIZE = MIB
 _LINE_END = re.compile(rb"\r\n|\n|\r")
 
 
@@ -31,7 +31,7 @@ class ServerEvent(NamedTuple):
 class EventDecoder:
     """Decodes one stream; keeps at most one unfinished event."""
 
-    def __init__(self, limit: int = MAX_EVENT) -> None:
+    def __init__(self, limit: int = MAX_EVENT_SIZE) -> None:
         # For each event of the last `feed`, the event ID from which to resume after it.
         self.event_ids: list[str] = []
         self.last_event_id = (
