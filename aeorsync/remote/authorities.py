@@ -11,7 +11,7 @@ from typing import Final
 
 from aeorsync.errors import UNREADABLE, AeorError, NotFoundError, UntrustedError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import any_certificate, load_trust, trust_cluster
+from aeorsync.remote.trust import trust_any_certificate, load_trust, trust_cluster
 
 CA_CERTIFICATE_PATH: Final = "/system/authority.pem"
 _DEADLINE_S: Final = 10.0
@@ -23,7 +23,7 @@ async def fetch_untrusted_ca(address: str) -> str | None:
     Returns None if the node does not publish one, or if another CA signed its certificate.
     """
     try:
-        body = await _get(address, CA_CERTIFICATE_PATH, any_certificate())
+        body = await _get(address, CA_CERTIFICATE_PATH, trust_any_certificate())
         # Re-encode the certificate, so that only the fingerprinted bytes are trusted. Decoding
         # stops at the padding, but OpenSSL would also trust a certificate appended after it.
         ca_certificate = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))

@@ -22,7 +22,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import any_certificate
+from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import bridge, randomness
 from aeorsync.wire.invitations import (
     Guest,
@@ -50,7 +50,7 @@ async def redeem_invitation(address: str, code: Code, guest: Guest) -> Welcome:
 
     If the code is wrong or has expired, raises UnauthorizedError with a message for the user.
     """
-    connection = Connection(address, trust=any_certificate())
+    connection = Connection(address, trust=trust_any_certificate())
     try:
         try:
             return await _redeem(connection, code, guest)

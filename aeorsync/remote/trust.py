@@ -67,7 +67,7 @@ def _relax_x509_checks(trust: ssl.SSLContext) -> ssl.SSLContext:
 
 
 @cache
-def any_certificate() -> ssl.SSLContext:
+def trust_any_certificate() -> ssl.SSLContext:
     """Return a context that trusts every server, for responses that are verified otherwise."""
     trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     trust.check_hostname = False

@@ -54,7 +54,7 @@ from aeorsync.errors import (
     WouldMergeError,
 )
 from aeorsync.remote.peer import PeerClient
-from aeorsync.remote.trust import any_certificate
+from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.addresses import own_url
@@ -135,7 +135,7 @@ class Joiner:
         secret, known = await redeem_code(
             address, request.key, supplied and parse_fingerprint(supplied), name
         )
-        dial = dialer(any_certificate)
+        dial = dialer(trust_any_certificate)
         if request.verify_tls:
             dial = await establish_join_trust(address, known, self.dial)
         with as_startup_errors():

@@ -28,7 +28,7 @@ from aeorsync.core.addresses import PORT
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, SilentError, UnavailableError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import any_certificate
+from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.disk import durable
 from aeorsync.storage.data_folder import DataFolder
 
@@ -157,7 +157,7 @@ async def _await_answer(
 
 async def _responds(url: str, path: str = "/system/health") -> bool:
     """Whether a server responds, even with an error status."""
-    connection = Connection(url, trust=any_certificate())
+    connection = Connection(url, trust=trust_any_certificate())
     try:
         await connection.look(path, deadline_s=_LOOK_S)
     except AeorError as error:
