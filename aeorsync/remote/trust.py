@@ -104,7 +104,7 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
 
     The causes of ``error`` are checked too.
     """
-    for cause in _causes(error):
+    for cause in _iter_causes(error):
         if isinstance(cause, ssl.SSLCertVerificationError):
             untrusted = UntrustedError(f"{address} {_explain_verification_error(cause)}")
             untrusted.is_unknown = cause.verify_code in UNKNOWN_CA_CODES
@@ -152,7 +152,7 @@ def _is_cluster_ca(authority: dict[str, Any]) -> bool:
     return names.get("organizationName") == ORGANIZATION
 
 
-def _causes(error: BaseException) -> Iterator[BaseException]:
+def _iter_causes(error: BaseException) -> Iterator[BaseException]:
     """Yield an error and its chain of causes."""
     seen: set[int] = set()
     cause: BaseException | None = error
