@@ -119,7 +119,7 @@ class SyncFolder(msgspec.Struct, frozen=True):
         )
 
 
-def find(flag: str | None, environment: Mapping[str, str] = os.environ) -> Path:
+def find_config_file(flag: str | None, environment: Mapping[str, str] = os.environ) -> Path:
     """Return the path of the file that lists folders; the file need not exist."""
     if flag:
         return values.parse_path(RawValue(flag, "--config"))

@@ -7,7 +7,7 @@ from aeorsync.config.folders import (
     RemoteLocation,
     SyncFolder,
     add,
-    find,
+    find_config_file,
     load,
     parse_remote,
     require_no_overlap,
@@ -127,11 +127,11 @@ def test_a_password_in_a_remote_is_refused_and_not_shown() -> None:
 
 def test_config_path_comes_from_the_flag_the_variable_or_the_user_default(tmp_path: Path) -> None:
     environment = {"AEORSYNC_CONFIG": "/b.toml", "XDG_CONFIG_HOME": str(tmp_path)}
-    assert find("/a.toml", environment) == Path("/a.toml")
-    assert find(None, environment) == Path("/b.toml")
+    assert find_config_file("/a.toml", environment) == Path("/a.toml")
+    assert find_config_file(None, environment) == Path("/b.toml")
     environment["AEORSYNC_CONFIG"] = ""
-    assert find(None, environment) == tmp_path / "aeorsync/aeorsync.toml"
-    assert find(None, {}) == Path("~/.config/aeorsync/aeorsync.toml").expanduser()
+    assert find_config_file(None, environment) == tmp_path / "aeorsync/aeorsync.toml"
+    assert find_config_file(None, {}) == Path("~/.config/aeorsync/aeorsync.toml").expanduser()
 
 
 def listed(file: Path, local: str, url: str, **changes: Any) -> SyncFolder:

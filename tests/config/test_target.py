@@ -141,5 +141,5 @@ def test_a_user_without_a_home_folder_has_no_profiles() -> None:
 def test_relative_xdg_directories_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", "/h")
     given = {"XDG_CONFIG_HOME": "rel", "XDG_STATE_HOME": "rel"}
-    assert folders.find(None, given) == Path("/h/.config/aeorsync/aeorsync.toml")
+    assert folders.find_config_file(None, given) == Path("/h/.config/aeorsync/aeorsync.toml")
     assert home_of("XDG_STATE_HOME", given) == Path("/h/.local/state/aeorsync")

@@ -178,7 +178,7 @@ def _preserve_replaced_profile(replaced_name: str, new: Target) -> None:
 
     is_needed = old.key not in {None, new.key}
     with suppress(StartupError):
-        listed = folders.load_if_exists(folders.find(None))
+        listed = folders.load_if_exists(folders.find_config_file(None))
         is_needed |= any(
             (one.remote.url, one.profile) == (old.url, replaced_name) for one in listed
         )
@@ -189,7 +189,7 @@ def _preserve_replaced_profile(replaced_name: str, new: Target) -> None:
     profiles.save(Profile(name, old.url, old.key, old.cluster_ca))
     say(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
     try:
-        folders.rename_profile(folders.find(None), old.url, old.name, name)
+        folders.rename_profile(folders.find_config_file(None), old.url, old.name, name)
     except StartupError as error:
         say(Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True)
 

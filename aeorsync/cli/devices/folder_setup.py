@@ -67,7 +67,7 @@ def require_valid_location(local: Path) -> None:
     if local.exists() and not local.is_dir():
         raise CommandError(f"{local} is a file, not a folder; nothing was sent", Exit.USAGE)
     require_not_private(local, _NOT_ENCRYPTED)
-    folders.require_no_overlap(folders.find(None), local)
+    folders.require_no_overlap(folders.find_config_file(None), local)
 
 
 def set_up_folder(
@@ -89,7 +89,7 @@ def set_up_folder(
     sync a listed folder with a new cluster at its old address.
     """
     require_not_private(local, _NOT_ENCRYPTED)
-    file, remote = folders.find(None), RemoteLocation(node.url, path)
+    file, remote = folders.find_config_file(None), RemoteLocation(node.url, path)
     direction = Direction.BOTH if may_write else Direction.PULL
     known = next((one for one in configured_folders() if one.local == local), None)
     is_moved = known is not None and known.remote != remote
@@ -208,7 +208,7 @@ def _save_environment(folder: SyncFolder) -> None:
 
 def configured_folders() -> tuple[SyncFolder, ...]:
     """Return the folders that the service syncs."""
-    return folders.load_if_exists(folders.find(None))
+    return folders.load_if_exists(folders.find_config_file(None))
 
 
 def is_running(folder: SyncFolder) -> bool:

@@ -264,7 +264,7 @@ def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFo
 
 def _load_configured_folders(config: str | None) -> tuple[SyncFolder, ...]:
     """Return the folders of ``aeorsync.toml``; at least one."""
-    file = table.find(config)
+    file = table.find_config_file(config)
     found = table.load(file) if file.exists() else ()
     if not found:
         text = (

@@ -44,7 +44,7 @@ def test_login_and_logout_use_the_profile_from_the_environment(
 def test_a_login_to_another_server_keeps_the_first_key_for_its_folders(
     aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    file, local = folders.find(None), tmp_path_factory.mktemp("notes")
+    file, local = folders.find_config_file(None), tmp_path_factory.mktemp("notes")
     folders.add(file, SyncFolder(local, RemoteLocation(A, ROOT), profile="default"))
     assert "profile a.example" in aeorsync("login", B, give=b"second").err
     aeorsync("login", B, give=b"renewed")
@@ -72,7 +72,7 @@ def test_login_trusts_the_same_certificate_authorities_as_other_commands(
 def test_folders_keep_their_login_when_the_same_key_is_stored_for_another_node(
     aeorsync: Call, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    file, local = folders.find(None), tmp_path_factory.mktemp("notes")
+    file, local = folders.find_config_file(None), tmp_path_factory.mktemp("notes")
     folders.add(file, SyncFolder(local, RemoteLocation(A, ROOT), profile="default"))
     aeorsync("login", B, give=b"first")
     assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
