@@ -161,10 +161,10 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
         return old
     if old is not None and old.remote.path == folder.remote.path:
         folder = replace(old, remote=folder.remote, profile=folder.profile or old.profile)
-        _write(file, listed.index(old), _table_values(folder, ("remote", "profile")))
+        _write_table(file, listed.index(old), _table_values(folder, ("remote", "profile")))
     else:
         _check_new(folder.local, listed, file)
-        _write(
+        _write_table(
             file, len(listed), _table_values(folder, ("local", "remote", "profile", "direction"))
         )
     return folder
@@ -174,17 +174,17 @@ def set_profile(file: Path, local: Path, name: str) -> None:
     """Set the profile of a listed folder."""
     for number, one in enumerate(load_if_exists(file)):
         if one.local == local:
-            _write(file, number, {"profile": name})
+            _write_table(file, number, {"profile": name})
 
 
 def rename_profile(file: Path, url: str, old: str, new: str) -> None:
     """Replace a profile name in all listed folders of a server."""
     for number, one in enumerate(load_if_exists(file)):
         if (one.remote.url, one.profile) == (url, old):
-            _write(file, number, {"profile": new})
+            _write_table(file, number, {"profile": new})
 
 
-def _write(file: Path, number: int, words: Mapping[str, str]) -> None:
+def _write_table(file: Path, number: int, words: Mapping[str, str]) -> None:
     """Write values into a table, or into a new one at the end, and change nothing else."""
     import tomllib  # noqa: PLC0415  # slow to import, and often not needed
 
