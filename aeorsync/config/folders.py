@@ -163,7 +163,7 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
         folder = replace(old, remote=folder.remote, profile=folder.profile or old.profile)
         _write_table(file, listed.index(old), _table_values(folder, ("remote", "profile")))
     else:
-        _check_new(folder.local, listed, file)
+        _check_can_be_added(folder.local, listed, file)
         _write_table(
             file, len(listed), _table_values(folder, ("local", "remote", "profile", "direction"))
         )
@@ -223,10 +223,10 @@ def _write_table(file: Path, number: int, words: Mapping[str, str]) -> None:
 
 def require_no_overlap(file: Path, local: Path) -> None:
     """Reject a folder that cannot be listed, for example because it overlaps another."""
-    _check_new(local, [one for one in load_if_exists(file) if one.local != local], file)
+    _check_can_be_added(local, [one for one in load_if_exists(file) if one.local != local], file)
 
 
-def _check_new(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
+def _check_can_be_added(local: Path, others: Sequence[SyncFolder], file: Path) -> None:
     """Reject a folder that would make `load` reject the whole file."""
     values.parse_path(RawValue(str(local), "the folder"))
     _check_no_overlap((*others, SyncFolder(local, RemoteLocation("", ROOT))), file)
