@@ -56,7 +56,7 @@ _SYNC_HEADER: Final = re.compile(r"^[ \t]*\[\[[ \t]*sync[ \t]*\]\]", re.MULTILIN
 _ANY_HEADER: Final = re.compile(r"^[ \t]*\[", re.MULTILINE)
 _TOML_STRING: Final = r"""(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')"""
 
-KEYS: Final[Mapping[str, type]] = {
+KEY_TYPES: Final[Mapping[str, type]] = {
     "local": str,
     "remote": str,
     "profile": str,
@@ -353,9 +353,9 @@ def _folder_from_table(table: Mapping[str, object], origin: str) -> SyncFolder:
 
 def _validate_setting(key: str, value: object, origin: str) -> None:
     """Reject an unknown key or a value of the wrong type."""
-    if key not in KEYS:
-        raise config_error(f"{origin}: {unknown_name_message('setting', key, KEYS)}")
-    wanted = KEYS[key]
+    if key not in KEY_TYPES:
+        raise config_error(f"{origin}: {unknown_name_message('setting', key, KEY_TYPES)}")
+    wanted = KEY_TYPES[key]
     # In Python True is an int, but here a boolean is a mistake.
     is_right = type(value) in ({int, str} if wanted is object else {wanted})
     if isinstance(value, list):

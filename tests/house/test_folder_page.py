@@ -30,7 +30,7 @@ def unnamed(words: set[str]) -> set[str]:
         {state.value for state in FolderState},
         {act.value for act in events.PlannedAction},
         {phase.value for phase in events.Phase},
-        set(folders.KEYS),
+        set(folders.KEY_TYPES),
         set(StatusRecord.__struct_fields__),
         set(re.findall(r"--[a-z]+(?:-[a-z]+)*", SYNC)) - {"--delete-local", "--delete-remote"},
     ],
