@@ -22,7 +22,7 @@ _HEADER: Final = "# Environment of the aeorsync service."
 """`core.own_files` recognizes the file by this line, so that it is never uploaded."""
 
 
-def file() -> Path:
+def file_path() -> Path:
     """Return the path of the file; it exists only if the service needs a variable."""
     return app_directory("XDG_CONFIG_HOME") / "service.env"
 
@@ -38,7 +38,7 @@ def save(
 
     With ``keep_stored``, other variables in the file stay: another server may need them.
     """
-    variables = _read(file()) if keep_stored else {}
+    variables = _read(file_path()) if keep_stored else {}
     names = [*_PROXIES] if uses_proxy else []
     if uses_proxy or variables.keys() & set(_PROXIES):
         names += _PROXY_EXCEPTIONS
@@ -48,11 +48,11 @@ def save(
             paths = value.split(os.pathsep) if name == "SSL_CERT_DIR" else [value]
             variables[name] = os.pathsep.join(str(Path(path).absolute()) for path in paths)
     if not variables:
-        file().unlink(missing_ok=True)
+        file_path().unlink(missing_ok=True)
         return
     lines = [f"{name}={value}".replace("\n", " ") for name, value in variables.items()]
-    durable.make_folders(file().parent, mode=0o700)
-    durable.write_once(file(), os.fsencode("\n".join([_HEADER, *lines, ""])), mode=0o600)
+    durable.make_folders(file_path().parent, mode=0o700)
+    durable.write_once(file_path(), os.fsencode("\n".join([_HEADER, *lines, ""])), mode=0o600)
 
 
 def load() -> None:

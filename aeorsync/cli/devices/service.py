@@ -159,8 +159,8 @@ def command_of(service: Service) -> list[str]:
     is_program = called.name == "aeorsync" and called.is_file()
     program = [str(called.absolute())] if is_program else [sys.executable, "-m", "aeorsync"]
     told = services.location_variables()
-    if service == SYNC_SERVICE and service_environment.file().exists():
-        told.append(f"{service_environment.FILE_VARIABLE}={service_environment.file()}")
+    if service == SYNC_SERVICE and service_environment.file_path().exists():
+        told.append(f"{service_environment.FILE_VARIABLE}={service_environment.file_path()}")
     return [*(["/usr/bin/env", *told] if told else []), *program, *service.arguments]
 
 

@@ -93,7 +93,7 @@ def test_launchctl_bootstrap_is_retried_after_bootout(
     save({"https_proxy": "http://ada:s3cret@proxy"})
     assert (service.install(SYNC_SERVICE), results) == (ServiceManager.LAUNCHD, [])
     agent = (tmp_path / "Library/LaunchAgents/aeorsync-sync.plist").read_text()
-    assert f"AEORSYNC_ENV_FILE={service_environment.file()}" in agent
+    assert f"AEORSYNC_ENV_FILE={service_environment.file_path()}" in agent
     assert "s3cret" not in agent
 
 
@@ -109,15 +109,15 @@ def save(environment: dict[str, str], *, keep_stored: bool = False) -> None:
 def test_a_stored_proxy_stays_only_while_another_server_may_need_it() -> None:
     save({"https_proxy": "http://proxy"})
     save({"no_proxy": "nas"}, keep_stored=True)
-    lines = service_environment.file().read_text().splitlines()
+    lines = service_environment.file_path().read_text().splitlines()
     assert lines[1:] == ["https_proxy=http://proxy", "no_proxy=nas"]
     save({})
-    assert not service_environment.file().exists()
+    assert not service_environment.file_path().exists()
 
 
 def test_the_file_with_the_proxy_password_is_never_uploaded() -> None:
     save({"https_proxy": "http://ada:s3cret@proxy"})
-    file = service_environment.file()
+    file = service_environment.file_path()
     assert (
         own_files.classify_file(file.name, lambda _: file.read_bytes())
         is own_files.OwnFileKind.LOGIN
