@@ -7,13 +7,13 @@ from typing import Final
 
 from aeorsync.config.folders import CONFIG_VARIABLE, find_config_file
 
-_HOMES: Final = ("XDG_CONFIG_HOME", "XDG_STATE_HOME")
+_XDG_VARIABLES: Final = ("XDG_CONFIG_HOME", "XDG_STATE_HOME")
 _BUS: Final = "XDG_RUNTIME_DIR"
 
 
 def location_variables(environment: Mapping[str, str] = os.environ) -> list[str]:
     """Return the variables that locate settings and state, each as ``NAME=value``."""
-    variables = [f"{name}={environment[name]}" for name in _HOMES if environment.get(name)]
+    variables = [f"{name}={environment[name]}" for name in _XDG_VARIABLES if environment.get(name)]
     if environment.get(CONFIG_VARIABLE):  # a service starts in another directory
         variables.insert(0, f"{CONFIG_VARIABLE}={find_config_file(None, environment).absolute()}")
     return variables
