@@ -8,7 +8,7 @@ from typing import Final
 from aeorsync.config.folders import CONFIG_VARIABLE, find_config_file
 
 _XDG_VARIABLES: Final = ("XDG_CONFIG_HOME", "XDG_STATE_HOME")
-_BUS: Final = "XDG_RUNTIME_DIR"
+_RUNTIME_DIR_VARIABLE: Final = "XDG_RUNTIME_DIR"
 
 
 def location_variables(environment: Mapping[str, str] = os.environ) -> list[str]:
@@ -22,7 +22,7 @@ def location_variables(environment: Mapping[str, str] = os.environ) -> list[str]
 def with_user_bus(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
     """Return an environment for ``systemctl --user``, adding what ``su`` and cron omit."""
     bus = Path("/run/user", str(os.getuid()))
-    found = {_BUS: str(bus)} if bus.is_dir() else {}
+    found = {_RUNTIME_DIR_VARIABLE: str(bus)} if bus.is_dir() else {}
     return {**found, **environment}
 
 
