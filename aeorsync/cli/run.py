@@ -99,7 +99,7 @@ def _report_bug(error: Exception) -> str:
 
     if not log.is_set_up():
         log.set_up("pretty")
-    wants_traceback = settings.debugging()
+    wants_traceback = settings.is_debug_enabled()
     log.get_logger(__name__).error(
         "unexpected error", error=repr(error), exc_info=error if wants_traceback else None
     )

@@ -15,7 +15,7 @@ import typer
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import setting_option
-from aeorsync.config.settings import debugging, is_service, load, misspelled_variable_warnings
+from aeorsync.config.settings import is_debug_enabled, is_service, load, misspelled_variable_warnings
 from aeorsync.errors import NotYetError, StartupError
 
 EPILOG: Final = """\
@@ -110,7 +110,7 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
     from aeorsync.server.first_contact import UnknownAuthorityError  # noqa: PLC0415
     from aeorsync.server.node import run  # noqa: PLC0415
 
-    log.set_up(settings.log_format, level=logging.DEBUG if debugging() else logging.INFO)
+    log.set_up(settings.log_format, level=logging.DEBUG if is_debug_enabled() else logging.INFO)
     for text in (*misspelled_variable_warnings(), *_warn_if_in_synced_folder(settings.data)):
         log.get_logger(__name__).warning(text)
     as_json = settings.log_format == "json"

@@ -197,7 +197,7 @@ def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
     return not environment.keys().isdisjoint(_COLOURS)
 
 
-def debugging(environment: Mapping[str, str] = os.environ) -> bool:
+def is_debug_enabled(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether ``AEORSYNC_DEBUG`` asks for tracebacks."""
     return environment.get(DEBUG_VARIABLE, "").lower() in {"1", "true", "yes", "on"}
 

@@ -15,7 +15,7 @@ from aeorsync.config.settings import (
     Profile,
     Profiles,
     Settings,
-    debugging,
+    is_debug_enabled,
     is_loopback,
     load,
     misspelled_variable_warnings,
@@ -439,9 +439,9 @@ def test_invalid_failure_detector_setting_is_rejected_by_name(text: str, reason:
 
 
 def test_debug_variable_enables_debugging() -> None:
-    assert debugging({"AEORSYNC_DEBUG": "1"})
-    assert not debugging({"AEORSYNC_DEBUG": "0"})
-    assert not debugging({})
+    assert is_debug_enabled({"AEORSYNC_DEBUG": "1"})
+    assert not is_debug_enabled({"AEORSYNC_DEBUG": "0"})
+    assert not is_debug_enabled({})
 
 
 def test_cors_origins_are_normalized_and_deduplicated() -> None:
