@@ -5,7 +5,7 @@ from typing import Final
 
 import typer
 
-from aeorsync.config.settings import NEW_PASSPHRASE_VARIABLE, PASSPHRASE_VARIABLE, Exit, secret
+from aeorsync.config.settings import NEW_PASSPHRASE_VARIABLE, PASSPHRASE_VARIABLE, Exit, read_secret
 from aeorsync.errors import StartupError
 from aeorsync.runtime.redact import printable
 
@@ -18,14 +18,14 @@ def ask_passphrase(root: str, *, is_new: bool = False) -> str:
     Raises:
         StartupError: There is neither a variable nor a terminal, or the passphrase is empty.
     """
-    return secret(PASSPHRASE_VARIABLE) or _prompt_passphrase(
+    return read_secret(PASSPHRASE_VARIABLE) or _prompt_passphrase(
         root, PASSPHRASE_VARIABLE, is_new=is_new
     )
 
 
 def ask_new_passphrase(root: str) -> str:
     """Return the passphrase that is to replace that of `ask_passphrase`, in the same way."""
-    return secret(NEW_PASSPHRASE_VARIABLE) or _prompt_passphrase(
+    return read_secret(NEW_PASSPHRASE_VARIABLE) or _prompt_passphrase(
         root, NEW_PASSPHRASE_VARIABLE, is_new=True
     )
 

@@ -202,7 +202,7 @@ def is_debug_enabled(environment: Mapping[str, str] = os.environ) -> bool:
     return environment.get(DEBUG_VARIABLE, "").lower() in {"1", "true", "yes", "on"}
 
 
-def secret(name: str, environment: Mapping[str, str] = os.environ) -> str:
+def read_secret(name: str, environment: Mapping[str, str] = os.environ) -> str:
     """Return the secret in a variable, or in the file that ``NAME_FILE`` names; empty for none.
 
     Raises:
