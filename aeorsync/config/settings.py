@@ -223,7 +223,7 @@ def has_display(environment: Mapping[str, str] = os.environ) -> bool:
     )
 
 
-def is_journaled(environment: Mapping[str, str] = os.environ) -> bool:
+def is_stdout_journal(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether standard output goes to the journal of systemd, which other users may read."""
     try:
         found = os.fstat(1)

@@ -29,7 +29,7 @@ from rich.text import Text
 
 from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.cli.output.streams import discard_stdout
-from aeorsync.config.settings import Exit, is_journaled, is_loopback
+from aeorsync.config.settings import Exit, is_stdout_journal, is_loopback
 from aeorsync.errors import StartupError
 from aeorsync.runtime.disk.durable import write_once
 from aeorsync.runtime.log import get_logger
@@ -43,7 +43,7 @@ def show(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     kept = None
-    is_hidden = bool(ready.root_key) and (is_journaled() or _is_discarded() or _is_synced())
+    is_hidden = bool(ready.root_key) and (is_stdout_journal() or _is_discarded() or _is_synced())
     if is_hidden or (ready.root_key and at_terminal and ready.console):
         kept = _keep_key(ready)
         ready = replace(ready, root_key=None)
