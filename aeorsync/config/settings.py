@@ -86,7 +86,7 @@ DEBUG_VARIABLE: Final = "AEORSYNC_DEBUG"
 PASSPHRASE_VARIABLE: Final = "AEORSYNC_PASSPHRASE"  # noqa: S105  # its name
 NEW_PASSPHRASE_VARIABLE: Final = "AEORSYNC_NEW_PASSPHRASE"  # noqa: S105  # its name
 _PREFIX: Final = "AEORSYNC_"
-_COLOURS: Final = ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
+_COLOR_VARIABLES: Final = ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE")
 
 _TYPE_NAMES: Final = {
     int: "a whole number",
@@ -194,7 +194,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
 
 def may_force_color(environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the environment may force color output even without a terminal."""
-    return not environment.keys().isdisjoint(_COLOURS)
+    return not environment.keys().isdisjoint(_COLOR_VARIABLES)
 
 
 def is_debug_enabled(environment: Mapping[str, str] = os.environ) -> bool:
