@@ -268,7 +268,7 @@ def _from_file(path: Path) -> dict[str, RawValue]:
     known = {setting.toml: setting for setting in SETTINGS if setting.toml}
     given = {}
     # The same file may list synced folders, which `config.folders` reads.
-    for key, value in _flattened(toml.read(path), sections=_sections(known)):
+    for key, value in _flatten_table(toml.read(path), sections=_sections(known)):
         if key == "sync":
             continue
         if key not in known:
@@ -283,14 +283,14 @@ def _sections(keys: Mapping[str, Setting]) -> set[str]:
     return {".".join(part[:size]) for part in parts for size in range(1, len(part))}
 
 
-def _flattened(
+def _flatten_table(
     table: Mapping[str, object], sections: set[str], prefix: str = ""
 ) -> Iterator[tuple[str, object]]:
     """Yield each dotted key with its value, descending into known tables only."""
     for key, value in table.items():
         dotted = f"{prefix}{key}"
         if dotted in sections and isinstance(value, dict):
-            yield from _flattened(value, sections, f"{dotted}.")
+            yield from _flatten_table(value, sections, f"{dotted}.")
         else:
             yield dotted, value
 
