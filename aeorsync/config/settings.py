@@ -268,7 +268,7 @@ def _from_file(path: Path) -> dict[str, RawValue]:
     known = {setting.toml: setting for setting in SETTINGS if setting.toml}
     given = {}
     # The same file may list synced folders, which `config.folders` reads.
-    for key, value in _flatten_table(toml.read(path), sections=_sections(known)):
+    for key, value in _flatten_table(toml.read(path), sections=_section_names(known)):
         if key == "sync":
             continue
         if key not in known:
@@ -277,7 +277,7 @@ def _from_file(path: Path) -> dict[str, RawValue]:
     return given
 
 
-def _sections(keys: Mapping[str, Setting]) -> set[str]:
+def _section_names(keys: Mapping[str, Setting]) -> set[str]:
     """Return the dotted name of every table that may hold a key."""
     parts = [key.split(".") for key in keys]
     return {".".join(part[:size]) for part in parts for size in range(1, len(part))}
