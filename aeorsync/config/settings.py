@@ -184,7 +184,7 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     config = explicit.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = _check_consistency(_with_login(_build_settings(given | explicit), environment))
+    settings = _check_consistency(_with_stored_login(_build_settings(given | explicit), environment))
     if settings.shared is None:
         return settings
     return msgspec.structs.replace(
@@ -363,7 +363,7 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
     )
 
 
-def _with_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
+def _with_stored_login(settings: Settings, environment: Mapping[str, str]) -> Settings:
     """For joining, default to the API key and trusted CA of the stored login."""
     if settings.join is None:
         return settings
