@@ -458,7 +458,7 @@ def _check_consistency(settings: Settings) -> Settings:
     if (settings.tls_cert is None) != (settings.tls_key is None):
         raise config_error("--tls-cert and --tls-key must be used together")
     if settings.tls:
-        _check_own_certificate(settings)
+        _check_auto_tls(settings)
     if settings.shared is not None:
         _check_shared(settings)
     return settings
@@ -481,7 +481,7 @@ def _check_shared(settings: Settings) -> None:
         raise config_error("--store shared does not work with --tls auto or --cluster-port")
 
 
-def _check_own_certificate(settings: Settings) -> None:
+def _check_auto_tls(settings: Settings) -> None:
     """Reject settings that contradict ``--tls auto``."""
     if settings.tls_cert is not None:
         raise config_error(
