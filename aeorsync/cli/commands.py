@@ -114,7 +114,7 @@ class ServerOptions:
             StartupError: The URL, the key or the profile is invalid.
         """
         given = shell_server_options.get() if self.url is None and self.profile is None else self
-        return settings.target(given.url, self.key or given.key, profile=given.profile)
+        return settings.resolve_target(given.url, self.key or given.key, profile=given.profile)
 
 
 shell_server_options: ContextVar[ServerOptions] = ContextVar("usual", default=ServerOptions())  # noqa: B039  # it is frozen

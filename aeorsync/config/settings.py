@@ -30,7 +30,7 @@ from aeorsync.config.target import (
     URL_VARIABLE,
     Target,
     stored_key,
-    target,
+    resolve_target,
 )
 from aeorsync.config.values import (
     SECRETS,

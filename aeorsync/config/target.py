@@ -30,7 +30,7 @@ class Target(msgspec.Struct, frozen=True):
         return f"Target({self.url!r})"
 
 
-def target(
+def resolve_target(
     url: str | None,
     key: str | None,
     environment: Mapping[str, str] = os.environ,
@@ -77,7 +77,7 @@ def folder_target(
     named = _flag_or_variable(None, "--url", URL_VARIABLE, environment)
     if named is not None and values.parse_url(named) not in urls:
         environment = {name: text for name, text in environment.items() if name != KEY_VARIABLE}
-    return target(urls[0], key, environment, profile=profile)
+    return resolve_target(urls[0], key, environment, profile=profile)
 
 
 def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Path | None:
@@ -107,7 +107,7 @@ def stored_ca_file(
 ) -> Path | None:
     """Return the CA file that a server's login trusts, or None for the system's CAs."""
     others = {name: text for name, text in environment.items() if name != CA_VARIABLE}
-    return target(url, None, others, profile=profile).cluster_ca
+    return resolve_target(url, None, others, profile=profile).cluster_ca
 
 
 def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool:

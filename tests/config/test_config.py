@@ -19,7 +19,7 @@ from aeorsync.config.settings import (
     is_loopback,
     load,
     misspelled_variable_warnings,
-    target,
+    resolve_target,
 )
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.errors import StartupError
@@ -370,7 +370,7 @@ def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
     file.write_text("aeor_k_filed\r\n")
     assert told(joining, join="http://a:1").join_token == "aeor_k_filed"
     assert told(joining, join="http://a:1", join_token="given").join_token == "given"
-    assert target(None, None, {"AEORSYNC_KEY_FILE": str(file)}).key == "aeor_k_filed"
+    assert resolve_target(None, None, {"AEORSYNC_KEY_FILE": str(file)}).key == "aeor_k_filed"
     assert list(misspelled_variable_warnings(joining)) == []
 
 

@@ -5,20 +5,20 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config import folders
-from aeorsync.config.settings import DEFAULT_URL, Exit, Profile, Profiles, Target, target
+from aeorsync.config.settings import DEFAULT_URL, Exit, Profile, Profiles, Target, resolve_target
 from aeorsync.config.xdg import app_directory as home_of
 from aeorsync.errors import StartupError
 
 
 def test_default_target_is_localhost_without_a_key() -> None:
-    assert target(None, None, {}) == Target(DEFAULT_URL, None)
+    assert resolve_target(None, None, {}) == Target(DEFAULT_URL, None)
 
 
 def test_flags_win_over_the_environment() -> None:
     told = {"AEORSYNC_URL": "http://env:1/", "AEORSYNC_KEY": " k\n"}
-    assert target(None, None, told) == Target("http://env:1", "k")
-    assert target("https://Flag:2", "f", told) == Target("https://flag:2", "f")
-    assert target(None, "", told).key is None
+    assert resolve_target(None, None, told) == Target("http://env:1", "k")
+    assert resolve_target("https://Flag:2", "f", told) == Target("https://flag:2", "f")
+    assert resolve_target(None, "", told).key is None
 
 
 @pytest.mark.parametrize(
@@ -29,20 +29,20 @@ def test_invalid_url_or_key_error_names_its_source(
     url: str | None, key: str | None, origin: str
 ) -> None:
     with pytest.raises(StartupError, match=origin) as refusal:
-        target(url, key, {})
+        resolve_target(url, key, {})
     assert refusal.value.exit_code == Exit.CONFIG
 
 
 def test_a_key_is_never_shown() -> None:
-    assert "secret" not in repr(target(None, "secret", {}))
+    assert "secret" not in repr(resolve_target(None, "secret", {}))
     with pytest.raises(StartupError) as refusal:
-        target(None, None, {"AEORSYNC_KEY": "the secret"})
+        resolve_target(None, None, {"AEORSYNC_KEY": "the secret"})
     assert "secret" not in str(refusal.value)
 
 
 def test_commands_trust_the_same_ca_file_as_nodes() -> None:
-    assert target(None, None, {"AEORSYNC_CLUSTER_CA": "ca.pem"}).cluster_ca == Path("ca.pem")
-    assert target(None, None, {"AEORSYNC_CLUSTER_CA": ""}).cluster_ca is None
+    assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": "ca.pem"}).cluster_ca == Path("ca.pem")
+    assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": ""}).cluster_ca is None
 
 
 def home(tmp_path: Path, **told: str) -> dict[str, str]:
@@ -56,34 +56,34 @@ def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
 def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k1")
     stored(tmp_path, "work", "http://b:2", "k2")
-    assert target(None, None, home(tmp_path)) == Target("http://a:1", "k1")
-    assert target(None, None, home(tmp_path, AEORSYNC_PROFILE="work")) == Target(
+    assert resolve_target(None, None, home(tmp_path)) == Target("http://a:1", "k1")
+    assert resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work")) == Target(
         "http://b:2", "k2"
     )
-    assert target(None, None, home(tmp_path), profile="work") == Target("http://b:2", "k2")
+    assert resolve_target(None, None, home(tmp_path), profile="work") == Target("http://b:2", "k2")
     told = home(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
-    assert target(None, None, told) == Target("http://c:3", "k3")
-    assert target(None, None, told, profile="work") == Target("http://b:2", "k2")
-    assert target(None, "f", told, profile="work") == Target("http://b:2", "f")
-    assert target("http://b:2", None, home(tmp_path)) == Target("http://b:2", "k2")
+    assert resolve_target(None, None, told) == Target("http://c:3", "k3")
+    assert resolve_target(None, None, told, profile="work") == Target("http://b:2", "k2")
+    assert resolve_target(None, "f", told, profile="work") == Target("http://b:2", "f")
+    assert resolve_target("http://b:2", None, home(tmp_path)) == Target("http://b:2", "k2")
 
 
 def test_a_stored_key_goes_to_no_other_server(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k1")
-    assert target("http://evil:1", None, home(tmp_path)).key is None
-    assert target(None, None, home(tmp_path, AEORSYNC_URL="http://evil:1")).key is None
+    assert resolve_target("http://evil:1", None, home(tmp_path)).key is None
+    assert resolve_target(None, None, home(tmp_path, AEORSYNC_URL="http://evil:1")).key is None
     with pytest.raises(StartupError, match="is for http://a:1"):
-        target("http://evil:1", None, home(tmp_path), profile="default")
+        resolve_target("http://evil:1", None, home(tmp_path), profile="default")
 
 
 def test_unknown_profile_error_lists_the_known_profiles(
     tmp_path: Path,
 ) -> None:
     with pytest.raises(StartupError, match="aeorsync login"):
-        target(None, None, home(tmp_path), profile="work")
+        resolve_target(None, None, home(tmp_path), profile="work")
     stored(tmp_path, "home", "http://a:1", "k1")
     with pytest.raises(StartupError, match=r"AEORSYNC_PROFILE: .* known are home"):
-        target(None, None, home(tmp_path, AEORSYNC_PROFILE="work"))
+        resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work"))
 
 
 def test_only_their_owner_can_read_stored_keys(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_a_malformed_profiles_file_is_rejected_without_quoting_it(tmp_path: Path
     file = tmp_path / "aeorsync" / "profiles.json"
     file.write_text('{"profiles": {"default": {"url": 7, "key": "secret"')
     with pytest.raises(StartupError, match=r"line 1 .*; fix it") as refusal:
-        target(None, None, home(tmp_path))
+        resolve_target(None, None, home(tmp_path))
     assert "secret" not in str(refusal.value)
 
 

@@ -25,7 +25,7 @@ from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
-from aeorsync.config.settings import Exit, Profiles, Target, target
+from aeorsync.config.settings import Exit, Profiles, Target, resolve_target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
 from aeorsync.core.addresses import expand_address
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
@@ -282,7 +282,7 @@ def push_config(
     """
     node = caller.node
     url = _other_node_url(address, node)
-    other = Target(url, _root_key_for(url, join_token), target(url, None).cluster_ca)
+    other = Target(url, _root_key_for(url, join_token), resolve_target(url, None).cluster_ca)
     ours, theirs = (
         send_request(node, "GET", "/sync/status"),
         send_request(other, "GET", "/sync/status"),

@@ -172,9 +172,9 @@ def _folder(
         where = "" if is_url else " here, nor on the node"
         raise CommandError(f"there is no folder {printable(text)}{where}", Exit.NOT_FOUND)
     if found is not None:
-        from aeorsync.config.settings import target  # noqa: PLC0415
+        from aeorsync.config.settings import resolve_target  # noqa: PLC0415
 
-        node = target(found.note.url, caller.key, profile=found.note.profile)
+        node = resolve_target(found.note.url, caller.key, profile=found.note.profile)
         _require_plain(node, parse(found.path))
         _finish_setup(Path(found.note.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)

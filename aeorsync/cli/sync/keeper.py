@@ -44,7 +44,7 @@ from aeorsync.client.call import PATIENCE_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit, Target, may_force_color, target
+from aeorsync.config.settings import Exit, Target, may_force_color, resolve_target
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
@@ -234,7 +234,7 @@ class FolderRunner:
         return self._status.record
 
     def _find_node(self) -> Target:
-        return target(self._folder.remote.url, self._how.key, profile=self._folder.profile)
+        return resolve_target(self._folder.remote.url, self._how.key, profile=self._folder.profile)
 
     async def _run_once(self) -> int:
         while True:

@@ -11,7 +11,7 @@ from aeorsync.cli.output import hints
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import Profiles
-from aeorsync.config.settings import Exit, target
+from aeorsync.config.settings import Exit, resolve_target
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import UnauthorizedError
 from tests.cli.conftest import Call
@@ -50,7 +50,7 @@ def test_a_login_to_another_server_keeps_the_first_key_for_its_folders(
     aeorsync("login", B, give=b"renewed")
     aeorsync("login", "http://moved.example:1", give=b"renewed")
     assert stored() == {"default": "renewed", "a.example": "first"}
-    assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
+    assert resolve_target(A, None, profile=folders.load(file)[0].profile).key == "first"
 
 
 def test_login_trusts_the_same_certificate_authorities_as_other_commands(
@@ -61,7 +61,7 @@ def test_login_trusts_the_same_certificate_authorities_as_other_commands(
     monkeypatch.setattr(trust, "_fetch_ca_certificate", AsyncMock(return_value=None))
     aeorsync("login", "https://b.example:1", give=b"second")
     monkeypatch.delenv("AEORSYNC_CLUSTER_CA")
-    assert target(None, None).cluster_ca == file
+    assert resolve_target(None, None).cluster_ca == file
     both = ("--cluster-ca", file, "--fingerprint", "f" * 64)
     assert (
         "--fingerprint is ignored"
@@ -75,7 +75,7 @@ def test_folders_keep_their_login_when_the_same_key_is_stored_for_another_node(
     file, local = folders.find_config_file(None), tmp_path_factory.mktemp("notes")
     folders.add(file, SyncFolder(local, RemoteLocation(A, ROOT), profile="default"))
     aeorsync("login", B, give=b"first")
-    assert target(A, None, profile=folders.load(file)[0].profile).key == "first"
+    assert resolve_target(A, None, profile=folders.load(file)[0].profile).key == "first"
 
 
 def test_alternating_logins_keep_one_backup_profile_and_logout_mentions_it(
@@ -91,8 +91,8 @@ def test_alternating_logins_keep_one_backup_profile_and_logout_mentions_it(
 
 def test_the_advice_for_a_refused_key_names_the_profile_that_has_it(aeorsync: Call) -> None:
     aeorsync("login", B, give=b"second")
-    assert hints.access_revoked(target(B, None)).endswith(f"aeorsync login {B}")
-    node = target(A, None)
+    assert hints.access_revoked(resolve_target(B, None)).endswith(f"aeorsync login {B}")
+    node = resolve_target(A, None)
     for advice in (
         hints.access_revoked(node),
         hints.explain_key_refusal(node, UnauthorizedError("no"), "no"),
