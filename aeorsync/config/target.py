@@ -64,7 +64,7 @@ def resolve_target(
     return Target(address, None if secret is None else _checked_key(secret), ca)
 
 
-def folder_target(
+def resolve_folder_target(
     urls: Sequence[str],
     key: str | None,
     profile: str | None,
