@@ -111,7 +111,7 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
 def _would_send_foreign_key(node: Target, status: StatusRecord, server: ServerOptions) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
-    return is_same_key and not (status.is_at(server.node.url) or target.is_stored(node))
+    return is_same_key and not (status.is_at(server.node.url) or target.uses_stored_key(node))
 
 
 def _server_has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:

@@ -110,7 +110,7 @@ def stored_ca_file(
     return resolve_target(url, None, others, profile=profile).cluster_ca
 
 
-def is_stored(node: Target, environment: Mapping[str, str] = os.environ) -> bool:
+def uses_stored_key(node: Target, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
     return node.key is not None and bool(Profiles.find(environment).names_for_key(node.url, node.key))
 

@@ -8,7 +8,7 @@ from urllib.parse import quote
 from aeorsync.cli.output import hints
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, Target
-from aeorsync.config.target import is_stored
+from aeorsync.config.target import uses_stored_key
 from aeorsync.errors import (
     AeorError,
     BusyError,
@@ -92,7 +92,7 @@ def explain_failure(error: Exception, folder: SyncFolder, node: Target | None) -
     """Return what went wrong with a folder and what to do; ``node`` is the server it called."""
     reason = describe(error)
     if node is not None:
-        if isinstance(error, UnauthorizedError) and is_stored(node):
+        if isinstance(error, UnauthorizedError) and uses_stored_key(node):
             return hints.access_revoked(node)
         if isinstance(error, UnauthorizedError | DeniedError):
             return hints.explain_key_refusal(node, error, reason)
