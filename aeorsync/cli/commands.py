@@ -36,7 +36,7 @@ from aeorsync.cli.node_call import (
 )
 from aeorsync.cli.output.help_text import Command, Group
 from aeorsync.config import settings
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -107,7 +107,7 @@ class ServerOptions:
     profile: ProfileOption = None
 
     @cached_property
-    def node(self) -> Target:
+    def node(self) -> TargetNode:
         """The server that these options select, or the default server.
 
         Raises:

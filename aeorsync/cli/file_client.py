@@ -24,7 +24,7 @@ from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_call import CommandError, error_text, to_command_error
 from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.config import values
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError, StartupError
 
@@ -79,7 +79,7 @@ class ServerPath:
         is_copy: Whether that file is a conflict copy.
     """
 
-    node: Target
+    node: TargetNode
     path: TreePath
     is_folder: bool
     local: Path | None = None
@@ -183,7 +183,7 @@ async def is_folder(client: "BaseClient", path: str) -> bool:
 
 
 def run_with_client(
-    node: Target,
+    node: TargetNode,
     work: "Callable[[AsyncClient], Awaitable[T]]",
     consistency: str | None = None,
 ) -> T:
@@ -222,7 +222,7 @@ def run_with_client(
 
 
 @contextmanager
-def _translate_errors(node: Target) -> Iterator[None]:
+def _translate_errors(node: TargetNode) -> Iterator[None]:
     try:
         yield
     except (StartupError, CommandError, BrokenPipeError):

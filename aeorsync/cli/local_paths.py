@@ -26,7 +26,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.cli.synced_paths import SyncedPath, find_synced_paths
 from aeorsync.config import target
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.folder.ledger.registry import StatusRecord
@@ -79,14 +79,14 @@ def _explicit_relative_path(local: Path) -> str:
     return shlex.quote(relative if starts_with_dot(relative) else f"./{relative}")
 
 
-def server_of_synced_folder(status: StatusRecord, server: ServerOptions) -> Target:
+def server_of_synced_folder(status: StatusRecord, server: ServerOptions) -> TargetNode:
     """Return the server of a synced folder, with the key from the options or a login."""
     if (server.url is not None or server.profile is not None) and status.is_at(server.node.url):
         return server.node
     return target.resolve_folder_target((status.url, *status.addresses), server.key, status.profile)
 
 
-def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, node: Target) -> bool:
+def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, node: TargetNode) -> bool:
     """Whether an argument that lies in a synced folder names something else on the server."""
     names = Path(text).parts[text.startswith("/") :]
     is_same_path = "/" + "/".join(names) == synced.path
@@ -108,13 +108,13 @@ def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, nod
     return not run_with_client(node, lambda client: _exists_or_is_in_trash(client, first))
 
 
-def _would_send_foreign_key(node: Target, status: StatusRecord, server: ServerOptions) -> bool:
+def _would_send_foreign_key(node: TargetNode, status: StatusRecord, server: ServerOptions) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
     return is_same_key and not (status.is_at(server.node.url) or target.uses_stored_key(node))
 
 
-def _server_has_path(node: Target, names: tuple[str, ...], *, is_secret: bool) -> bool:
+def _server_has_path(node: TargetNode, names: tuple[str, ...], *, is_secret: bool) -> bool:
     """Whether a server has a path. A secret path is one name, and is looked up in a listing."""
 
     async def has(client: "BaseClient") -> bool:

@@ -17,7 +17,7 @@ from aeorsync.config.settings import (
     PROFILE_VARIABLE,
     URL_VARIABLE,
     Exit,
-    Target,
+    TargetNode,
 )
 from aeorsync.errors import (
     AeorError,
@@ -99,7 +99,7 @@ class CommandError(AeorError):
         self.is_reported = is_reported
 
 
-def to_command_error(node: Target, error: AeorError) -> CommandError:
+def to_command_error(node: TargetNode, error: AeorError) -> CommandError:
     """Convert the error of a rejected or failed request into a `CommandError`."""
     if isinstance(error, UntrustedError) and error.is_unknown:
         return CommandError(hints.unknown_authority(node), Exit.NODE_UNREACHABLE)
@@ -132,7 +132,7 @@ def error_text(error: AeorError | OSError) -> str:
 
 
 def send_request(
-    node: Target,
+    node: TargetNode,
     method: str,
     path: str,
     body: object = None,

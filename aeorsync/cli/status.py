@@ -11,7 +11,7 @@ from aeorsync.cli.node_call import JsonResponse
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.redact import printable
 
 commands = Commands()
@@ -32,7 +32,7 @@ def status(*, caller: RequestOptions) -> None:
     caller.show({**reply, **extra_fields}, lambda it: _render_status(it, caller.node))
 
 
-def _render_status(reply: JsonResponse, node: Target) -> list[RenderableType]:
+def _render_status(reply: JsonResponse, node: TargetNode) -> list[RenderableType]:
     head = Text.assemble(
         ("aeorsync", "bold green"), f" {reply['version']} at ", (reply["url"], "bold")
     )
@@ -64,7 +64,7 @@ def _format_node_name(reply: JsonResponse) -> str:
 
 
 def _render_long_absence_notice(
-    absence: JsonResponse | None, node: Target
+    absence: JsonResponse | None, node: TargetNode
 ) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
@@ -93,7 +93,7 @@ def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
     return [Text(f"  search is unavailable: {printable(problem)}", "yellow")] if problem else []
 
 
-def _render_exposed_keys(keys: Sequence[JsonResponse], node: Target) -> list[RenderableType]:
+def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list[RenderableType]:
     """Render the paths of keys found among the synced files, and the steps to take."""
     if not keys:
         return []
@@ -119,7 +119,7 @@ def _render_exposed_keys(keys: Sequence[JsonResponse], node: Target) -> list[Ren
     ]
 
 
-def _render_conflict_count(reply: JsonResponse, node: Target) -> Text:
+def _render_conflict_count(reply: JsonResponse, node: TargetNode) -> Text:
     count = reply["conflict_count"]
     if not count:
         return Text("  no conflicts", "green")

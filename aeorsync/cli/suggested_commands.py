@@ -5,12 +5,12 @@ from collections.abc import Iterable
 
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from aeorsync.errors import StartupError
 from aeorsync.runtime.redact import printable
 
 
-def undo_command(node: Target, path: str, version: str) -> str:
+def undo_command(node: TargetNode, path: str, version: str) -> str:
     """Return the command that restores a discarded version on a server."""
     return node_command(node, "restore", path, "--version", version)
 
@@ -22,19 +22,19 @@ def path_command(name: str, where: ServerPath, *options: str) -> str:
     return printable(shlex.join(("aeorsync", name, str(where.local), *options)))
 
 
-def undo_resolving_command(node: Target, paths: Iterable[str], version: str | None = None) -> str:
+def undo_resolving_command(node: TargetNode, paths: Iterable[str], version: str | None = None) -> str:
     """Return the command that reopens resolved conflicts."""
     which = () if version is None else ("--version", version)
     return node_command(node, "conflicts", "undo", *paths, *which)
 
 
-def node_command(node: Target, *words: str) -> str:
+def node_command(node: TargetNode, *words: str) -> str:
     """Return a command that goes to this node, also if another one is the default."""
     where = () if _is_default_server(node) else ("--url", node.url)
     return printable(shlex.join(("aeorsync", *words, *where)))
 
 
-def _is_default_server(node: Target) -> bool:
+def _is_default_server(node: TargetNode) -> bool:
     """Whether a command that names no server goes to this node."""
     try:
         return ServerOptions().node.url == node.url

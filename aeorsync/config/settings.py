@@ -28,7 +28,7 @@ from aeorsync.config.target import (
     DEFAULT_URL,
     KEY_VARIABLE,
     URL_VARIABLE,
-    Target,
+    TargetNode,
     stored_key,
     resolve_target,
 )

@@ -19,7 +19,7 @@ FINGERPRINT_VARIABLE: Final = "AEORSYNC_FINGERPRINT"
 DEFAULT_URL: Final = "http://localhost:6830"
 
 
-class Target(msgspec.Struct, frozen=True):
+class TargetNode(msgspec.Struct, frozen=True):
     """A running node that a command talks to."""
 
     url: str  # without a trailing slash
@@ -36,7 +36,7 @@ def resolve_target(
     environment: Mapping[str, str] = os.environ,
     *,
     profile: str | None = None,
-) -> Target:
+) -> TargetNode:
     """Return the node that a command talks to.
 
         --url, --key  >  --profile  >  AEORSYNC_URL, AEORSYNC_KEY  >  AEORSYNC_PROFILE, default
@@ -61,7 +61,7 @@ def resolve_target(
     if secret is None and stored is not None:
         secret = RawValue(stored.key or "", f"profile {stored.name}")
     ca = ca_file_from_environment(environment) or (None if stored is None else stored.cluster_ca)
-    return Target(address, None if secret is None else _checked_key(secret), ca)
+    return TargetNode(address, None if secret is None else _checked_key(secret), ca)
 
 
 def resolve_folder_target(
@@ -69,7 +69,7 @@ def resolve_folder_target(
     key: str | None,
     profile: str | None,
     environment: Mapping[str, str] = os.environ,
-) -> Target:
+) -> TargetNode:
     """Return the node of a synced folder; ``urls`` are its addresses, the latest first.
 
     If the environment names another server, its key is not sent to this one.
@@ -110,7 +110,7 @@ def stored_ca_file(
     return resolve_target(url, None, others, profile=profile).cluster_ca
 
 
-def uses_stored_key(node: Target, environment: Mapping[str, str] = os.environ) -> bool:
+def uses_stored_key(node: TargetNode, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
     return node.key is not None and bool(Profiles.find(environment).names_for_key(node.url, node.key))
 

@@ -7,7 +7,7 @@ import typer
 from typer.testing import CliRunner
 
 from aeorsync.cli.commands import Commands, RequestOptions, ServerOptions, shell_server_options
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 
 
 @dataclass(frozen=True)
@@ -49,4 +49,4 @@ def test_a_key_given_in_a_shell_is_used_with_the_server_of_that_shell() -> None:
     ]
     shell_server_options.reset(token)
     a, b = "http://a:1", "http://b:1"
-    assert found == [Target(a, "first"), Target(a, "other"), Target(b, None)]
+    assert found == [TargetNode(a, "first"), TargetNode(a, "other"), TargetNode(b, None)]

@@ -5,19 +5,19 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config import folders
-from aeorsync.config.settings import DEFAULT_URL, Exit, Profile, Profiles, Target, resolve_target
+from aeorsync.config.settings import DEFAULT_URL, Exit, Profile, Profiles, TargetNode, resolve_target
 from aeorsync.config.xdg import app_directory as home_of
 from aeorsync.errors import StartupError
 
 
 def test_default_target_is_localhost_without_a_key() -> None:
-    assert resolve_target(None, None, {}) == Target(DEFAULT_URL, None)
+    assert resolve_target(None, None, {}) == TargetNode(DEFAULT_URL, None)
 
 
 def test_flags_win_over_the_environment() -> None:
     told = {"AEORSYNC_URL": "http://env:1/", "AEORSYNC_KEY": " k\n"}
-    assert resolve_target(None, None, told) == Target("http://env:1", "k")
-    assert resolve_target("https://Flag:2", "f", told) == Target("https://flag:2", "f")
+    assert resolve_target(None, None, told) == TargetNode("http://env:1", "k")
+    assert resolve_target("https://Flag:2", "f", told) == TargetNode("https://flag:2", "f")
     assert resolve_target(None, "", told).key is None
 
 
@@ -56,16 +56,16 @@ def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
 def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     stored(tmp_path, "default", "http://a:1", "k1")
     stored(tmp_path, "work", "http://b:2", "k2")
-    assert resolve_target(None, None, home(tmp_path)) == Target("http://a:1", "k1")
-    assert resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work")) == Target(
+    assert resolve_target(None, None, home(tmp_path)) == TargetNode("http://a:1", "k1")
+    assert resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work")) == TargetNode(
         "http://b:2", "k2"
     )
-    assert resolve_target(None, None, home(tmp_path), profile="work") == Target("http://b:2", "k2")
+    assert resolve_target(None, None, home(tmp_path), profile="work") == TargetNode("http://b:2", "k2")
     told = home(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
-    assert resolve_target(None, None, told) == Target("http://c:3", "k3")
-    assert resolve_target(None, None, told, profile="work") == Target("http://b:2", "k2")
-    assert resolve_target(None, "f", told, profile="work") == Target("http://b:2", "f")
-    assert resolve_target("http://b:2", None, home(tmp_path)) == Target("http://b:2", "k2")
+    assert resolve_target(None, None, told) == TargetNode("http://c:3", "k3")
+    assert resolve_target(None, None, told, profile="work") == TargetNode("http://b:2", "k2")
+    assert resolve_target(None, "f", told, profile="work") == TargetNode("http://b:2", "f")
+    assert resolve_target("http://b:2", None, home(tmp_path)) == TargetNode("http://b:2", "k2")
 
 
 def test_a_stored_key_goes_to_no_other_server(tmp_path: Path) -> None:

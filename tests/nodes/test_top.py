@@ -9,7 +9,7 @@ from textual.pilot import Pilot
 from textual.widgets import DataTable, RichLog, Static
 
 from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog, ConflictList
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from tests.nodes.conftest import COMMAND, SOON, Run
 from tests.support.nodes import NodeProcess, Pair, await_links
 from tests.support.terminal import Terminal
@@ -38,7 +38,7 @@ def play(node: NodeProcess, work: Play) -> None:
     """Open the cluster view of a node, and run a scripted interaction with it."""
 
     async def look() -> None:
-        view = ClusterView(Target(node.url, node.key))
+        view = ClusterView(TargetNode(node.url, node.key))
         async with view.run_test(size=(80, 24)) as pilot:
             await until(pilot, lambda: view.screen.query_one(DataTable).row_count == 2)
             await work(pilot, view)

@@ -25,7 +25,7 @@ from aeorsync.cli.sync.held import with_command_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher, run_until_first_done
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.lock import PairLock, lock_path
@@ -227,11 +227,11 @@ def test_a_folder_that_is_forgotten_during_a_retry_is_not_opened(
         folder,
         FolderRegistry(laptop.state / "aeorsync"),
         StatusWriter(record, folder, is_real=True),
-        lambda: Target(node.url, node.key),
+        lambda: TargetNode(node.url, node.key),
         lambda event: noted.set() if isinstance(event, Noted) else None,
     )
 
-    async def sync(_node: Target) -> None:
+    async def sync(_node: TargetNode) -> None:
         record.forget(dismiss_watchers=True)
         await watcher.opened()
         pytest.fail("a pass would start")

@@ -24,7 +24,7 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import say, table
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
@@ -188,7 +188,7 @@ def _is_root_key(key: JsonResponse) -> bool:
     return key["user_id"] == _ROOT_USER_ID and not key["rules"]
 
 
-def _list_all_users_keys(node: Target) -> JsonResponse | None:
+def _list_all_users_keys(node: TargetNode) -> JsonResponse | None:
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
         return send_request(node, "GET", "/auth/keys/admin")
@@ -198,12 +198,12 @@ def _list_all_users_keys(node: Target) -> JsonResponse | None:
         return None
 
 
-def list_visible_keys(node: Target) -> JsonResponse:
+def list_visible_keys(node: TargetNode) -> JsonResponse:
     """Return the keys that the caller may see: those of all users, or only its own."""
     return _list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
 
 
-def _find_key(node: Target, name: str) -> dict[str, Any]:
+def _find_key(node: TargetNode, name: str) -> dict[str, Any]:
     """Return the key that the user named, which may be revoked or expired."""
     keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]

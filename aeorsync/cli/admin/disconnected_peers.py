@@ -7,10 +7,10 @@ from rich.text import Text
 from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import join_printable, say
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 
 
-def warn_of_disconnected_peers(node: Target, *, besides: int | None = None) -> None:
+def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) -> None:
     """Name the peers that are disconnected or paused, if the caller may list them.
 
     ``besides`` is the id of a node that the change shuts out.

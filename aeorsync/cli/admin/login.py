@@ -16,7 +16,7 @@ from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, erro
 from aeorsync.cli.output.text import say, say_json, table
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
-from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, Target
+from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, TargetNode
 from aeorsync.config.target import (
     CA_VARIABLE,
     FINGERPRINT_VARIABLE,
@@ -129,7 +129,7 @@ def login(
 
 def _target_from_api_key(
     address: str, secret: str, cluster_ca: Path | None, fingerprint: str | None
-) -> Target:
+) -> TargetNode:
     """Return a server with its key and its trusted certificate authorities."""
     if not (secret.isascii() and secret.isprintable()) or " " in secret:
         raise CommandError("that is not an API key; nothing was stored", Exit.CONFIG)
@@ -139,7 +139,7 @@ def _target_from_api_key(
         from aeorsync.cli.admin.trust import establish_trusted_ca  # noqa: PLC0415
 
         cluster_ca = establish_trusted_ca(address, fingerprint)
-    return Target(address, secret or None, cluster_ca)
+    return TargetNode(address, secret or None, cluster_ca)
 
 
 def _profile_name(flag: str | None) -> str:
@@ -148,7 +148,7 @@ def _profile_name(flag: str | None) -> str:
     return DEFAULT_PROFILE if name is None else check_name(name)
 
 
-def _verify_login(node: Target) -> str:
+def _verify_login(node: TargetNode) -> str:
     """Check that a server accepts the key, and return the server's version."""
     try:
         return run_with_client(node, _check_key_and_get_version)
@@ -165,7 +165,7 @@ def _verify_login(node: Target) -> str:
         raise CommandError(text, error.exit_code) from error
 
 
-def _preserve_replaced_profile(replaced_name: str, new: Target) -> None:
+def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
     """Keep a login under another name if it is for another server.
 
     Its key may be stored nowhere else, and folders may be synced with it.

@@ -6,7 +6,7 @@ import typer
 
 from aeorsync.cli.files.completing import is_plain, server_of
 from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.errors import AeorError
 
 PEERS_ROUTE: Final = "/sync/peers"
@@ -21,7 +21,7 @@ _NOUN_AND_LIST_COMMAND: Final = {
 _COMPLETION_TIMEOUT_S: Final = 3.0
 
 
-def find_node(node: Target, name: str, route: str = PEERS_ROUTE) -> JsonResponse:
+def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> JsonResponse:
     """Return the peer or member that the user named."""
     nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
     wanted = name.rstrip("/")

@@ -19,7 +19,7 @@ from aeorsync.cli.node_call import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import count
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.addresses import expand_address
 from aeorsync.core.globs import read_globs
 from aeorsync.errors import BadRequestError
@@ -239,7 +239,7 @@ def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str
         raise CommandError(text, is_reported=True)
 
 
-def _example_add_command(node: Target) -> str:
+def _example_add_command(node: TargetNode) -> str:
     return node_command(node, "peers", "add", "http://host:6830")
 
 
@@ -270,7 +270,7 @@ def _render_removed_peer(reply: JsonResponse, readd_command: str) -> list[Render
     return [*lines, Text("to restore the connection:"), Text(f"    {readd_command}", "cyan")]
 
 
-def _readd_command(node: Target, peer: JsonResponse) -> str:
+def _readd_command(node: TargetNode, peer: JsonResponse) -> str:
     """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
     for flag, field in _FIELD_BY_FLAG.items():

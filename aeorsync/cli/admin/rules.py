@@ -17,7 +17,7 @@ import typer
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.auth.access import rules_inside
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
@@ -71,7 +71,7 @@ class AccessOptions:
         return api_rules
 
 
-def warn_of_unmatched_denials(node: Target, api_rules: Sequence[Mapping[str, str]] | None) -> None:
+def warn_of_unmatched_denials(node: TargetNode, api_rules: Sequence[Mapping[str, str]] | None) -> None:
     """Warn of each rule that denies a path which the node does not have."""
     denied = (
         glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NO_ACCESS

@@ -18,7 +18,7 @@ from aeorsync.cli.node_call import CommandError, to_command_error
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
 from aeorsync.config.profiles import Profiles
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
 from aeorsync.core.addresses import PORT, expand_address, is_weaker
 from aeorsync.core.auth.codes import Code
@@ -103,7 +103,7 @@ def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
 class RedeemedCode(msgspec.Struct, frozen=True):
     """The login received in exchange for an invitation code."""
 
-    node: Target  # the node, with the new key and the CA to trust
+    node: TargetNode  # the node, with the new key and the CA to trust
     # The fingerprint of the trusted CA. None for the system's CAs, and without HTTPS.
     fingerprint: str | None
     welcome: Welcome
@@ -144,7 +144,7 @@ async def _redeem_at_first_url(urls: list[str], code: Code) -> RedeemedCode:
             if url == urls[-1]:
                 raise _unreachable_error(url, error) from error
         except AeorError as error:
-            raise to_command_error(Target(url, None), error) from error
+            raise to_command_error(TargetNode(url, None), error) from error
         else:
             return await _choose_address(url, welcome)
     raise AssertionError(urls)
@@ -163,14 +163,14 @@ async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
     """Choose the address for the login: never an unencrypted one if the node has another."""
     best = next((one for one in welcome.addresses if is_weaker(url, one)), url)
     if not best.startswith("https:"):
-        return RedeemedCode(Target(best, welcome.key), None, welcome)
+        return RedeemedCode(TargetNode(best, welcome.key), None, welcome)
     try:
         is_own = await is_signed_by(best, welcome.authority)
     except AeorError as error:
         text = f"the node advertises the address {best}, which does not work: {error.message}"
         raise CommandError(f"{text}. Nothing was stored", Exit.NODE_UNREACHABLE) from error
     if not is_own:
-        return RedeemedCode(Target(best, welcome.key), None, welcome)
+        return RedeemedCode(TargetNode(best, welcome.key), None, welcome)
     name = fingerprint(welcome.authority)
     kept = Profiles.find().store_ca_certificate(name, welcome.authority)
-    return RedeemedCode(Target(best, welcome.key, kept), name, welcome)
+    return RedeemedCode(TargetNode(best, welcome.key, kept), name, welcome)

@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from aeorsync.core.globs import fixed_part
 from aeorsync.core.paths import ROOT, TreePath, fold, join, parse, to_names
 from aeorsync.core.private.layout import is_marker_type
@@ -32,7 +32,7 @@ class _ClosestPath(NamedTuple):
     private_root: TreePath | None = None  # the private folder that contains the path in the rule
 
 
-def warn_of_unmatched_globs(node: Target, what: str, globs: Iterable[str]) -> None:
+def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -> None:
     """Warn of each glob whose fixed part does not exist; ``what`` is such as "the denial"."""
     for text in dict.fromkeys(filter(None, map(fixed_part, globs))):
         # The change itself has succeeded, so a failed check must not fail the command.
@@ -41,7 +41,7 @@ def warn_of_unmatched_globs(node: Target, what: str, globs: Iterable[str]) -> No
                 say(Text(printable(f"warning: {what} {problem}"), "yellow"), err=True)
 
 
-def _describe_mismatch(node: Target, path: TreePath) -> str | None:
+def _describe_mismatch(node: TargetNode, path: TreePath) -> str | None:
     found = run_with_client(node, lambda client: _find_closest_path(client, path))
     if found.private_root is not None:
         return (

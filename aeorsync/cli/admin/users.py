@@ -18,7 +18,7 @@ from aeorsync.cli.node_call import CommandError, JsonResponse, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import table
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 
 EPILOG: Final = """\
 Examples:
@@ -148,7 +148,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
     warn_of_disconnected_peers(caller.node)
 
 
-def find_user_id(node: Target, name: str) -> str:
+def find_user_id(node: TargetNode, name: str) -> str:
     """Return the id of the user with this name or id."""
     users = send_request(node, "GET", "/auth/keys/users")["items"]
     for field in ("user_id", "username"):
@@ -173,11 +173,11 @@ def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) ->
     return fields
 
 
-def _create_key_command(node: Target, user: str) -> str:
+def _create_key_command(node: TargetNode, user: str) -> str:
     return node_command(node, "keys", "create", "LABEL", "--user", user)
 
 
-def _render_added_user(reply: JsonResponse, node: Target) -> list[RenderableType]:
+def _render_added_user(reply: JsonResponse, node: TargetNode) -> list[RenderableType]:
     parts: list[RenderableType] = [_users_table([reply])]
     key = reply.get("key")
     if key is None:

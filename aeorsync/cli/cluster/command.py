@@ -25,7 +25,7 @@ from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import console
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
-from aeorsync.config.settings import Exit, Profiles, Target, resolve_target
+from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
 from aeorsync.core.addresses import expand_address
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
@@ -282,7 +282,7 @@ def push_config(
     """
     node = caller.node
     url = _other_node_url(address, node)
-    other = Target(url, _root_key_for(url, join_token), resolve_target(url, None).cluster_ca)
+    other = TargetNode(url, _root_key_for(url, join_token), resolve_target(url, None).cluster_ca)
     ours, theirs = (
         send_request(node, "GET", "/sync/status"),
         send_request(other, "GET", "/sync/status"),
@@ -336,7 +336,7 @@ peer.command(
 push.command("records", help="Push changes to peers now, like aeorsync peers push.")(peers.push)
 
 
-def _other_node_url(address: str, node: Target) -> str:
+def _other_node_url(address: str, node: TargetNode) -> str:
     """Return the URL of another node. A bare ``host:port`` gets the scheme of ``node``."""
     return values.parse_url(
         values.RawValue(expand_address(address, node.url.partition(":")[0]), "ADDRESS")
@@ -357,7 +357,7 @@ def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list
 
 
 def _join_cluster(
-    node: Target, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
+    node: TargetNode, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
 ) -> JsonResponse:
     """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
@@ -384,7 +384,7 @@ def _join_cluster(
     return reply
 
 
-def _await_ready(node: Target) -> None:
+def _await_ready(node: TargetNode) -> None:
     """Wait until a restarting node is ready, so that the next command can reach it."""
 
     async def wait(client: "BaseClient") -> None:
@@ -411,7 +411,7 @@ def _root_key_for(url: str, secret: str | None) -> str | None:
     return key.strip()
 
 
-def _describe_orphaned_data(node: Target, node_id: int) -> str:
+def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
     """Describe the data that a node would leave behind, one sentence per line."""
     try:
         reply = send_request(
@@ -424,7 +424,7 @@ def _describe_orphaned_data(node: Target, node_id: int) -> str:
     return "\n".join(map(printable, reply["lines"]))
 
 
-def _leave_and_wait(node: Target, *, removes: bool, as_json: bool) -> None:
+def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
     state = send_request(node, "PUT", LEAVING_ROUTE)
     try:
@@ -456,7 +456,7 @@ def _leave_and_wait(node: Target, *, removes: bool, as_json: bool) -> None:
         )
 
 
-def _render_leave_result(node: Target, state: JsonResponse) -> list[Text]:
+def _render_leave_result(node: TargetNode, state: JsonResponse) -> list[Text]:
     if state["deleted"]:
         return [Text(printable(describe_leaving(state)), "yellow")]
     lines = [Text("other nodes have everything: this one may be switched off")]

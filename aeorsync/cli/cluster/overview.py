@@ -11,7 +11,7 @@ from aeorsync.cli.node_call import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import count, size, table
 from aeorsync.cli.suggested_commands import node_command
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
 
@@ -43,7 +43,7 @@ _MIN_SHOWN_LAG_MS: Final = 2_000
 _LONG_OFFLINE_MS: Final = 86_400_000
 
 
-def fetch_overview(node: Target) -> JsonResponse:
+def fetch_overview(node: TargetNode) -> JsonResponse:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
     status = send_request(node, "GET", "/sync/status")
     members = send_request(node, "GET", "/sync/members")["items"]
@@ -94,7 +94,7 @@ def find_folders_without_writers(
     ]
 
 
-def _placement_by_node(node: Target, placement: JsonResponse) -> PlacementByNode:
+def _placement_by_node(node: TargetNode, placement: JsonResponse) -> PlacementByNode:
     """Return each node's share of, and pending work for, partially replicated folders."""
     found: PlacementByNode = {}
     for rule in placement["items"]:
@@ -162,7 +162,7 @@ def _presence(member: JsonResponse, connection: JsonResponse | None) -> str:
     )
 
 
-def render_overview(reply: JsonResponse, target: Target | None = None) -> list[RenderableType]:
+def render_overview(reply: JsonResponse, target: TargetNode | None = None) -> list[RenderableType]:
     """Render the overview for 80 columns. Recommended commands address ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
@@ -269,11 +269,11 @@ def _title(reply: JsonResponse) -> str:
     return f"{count(len(reply['nodes']), 'node')}{state}"
 
 
-def _command(target: Target | None, *arguments: str) -> str:
+def _command(target: TargetNode | None, *arguments: str) -> str:
     return node_command(target, *arguments) if target else shlex.join(("aeorsync", *arguments))
 
 
-def _describe_problems(reply: JsonResponse, target: Target | None) -> Iterator[str]:
+def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterator[str]:
     """Yield a message for each problem that needs attention."""
     if reply.get("shut_out"):
         yield reply["shut_out"]

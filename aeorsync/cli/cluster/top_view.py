@@ -37,7 +37,7 @@ from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
 from aeorsync.client.model import Conflict, Event
-from aeorsync.config.settings import Target, has_display
+from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import printable
@@ -191,7 +191,7 @@ class ClusterView(App[None]):
         Binding("ctrl+c", "quit", show=False, priority=True),
     ]
 
-    def __init__(self, node: Target) -> None:
+    def __init__(self, node: TargetNode) -> None:
         super().__init__(ansi_color=True)
         self.theme = "ansi-dark"
         self._node = node

@@ -30,7 +30,7 @@ from aeorsync.cli.suggested_commands import node_command, undo_command, undo_res
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Conflict, ConflictVersion, Kept, Resolved, to_json
 from aeorsync.client.private.roots import PrivateRootFinder
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.private.layout import SUFFIX
@@ -272,7 +272,7 @@ def _report_failures(failed: _Failed, verb: str = "resolved") -> None:
         raise CommandError(f"{count(len(failed), 'conflict')} not {verb}", is_reported=True)
 
 
-def _result_lines(node: Target, done: _Resolution, *, dry_run: bool) -> Iterable[Text]:
+def _result_lines(node: TargetNode, done: _Resolution, *, dry_run: bool) -> Iterable[Text]:
     """Yield lines for the chosen version, the discarded ones and their restore commands."""
     conflict, chosen, kept = done
     path = printable(conflict.path)

@@ -34,7 +34,7 @@ from aeorsync.cli.sync.keeper import SyncOptions
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import stored_ca_file
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
@@ -71,7 +71,7 @@ def require_valid_location(local: Path) -> None:
 
 
 def set_up_folder(
-    node: Target,
+    node: TargetNode,
     path: TreePath,
     local: Path,
     *,
@@ -259,7 +259,7 @@ def _require_same_place(
         )
 
 
-def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
+def _profile_for(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
     """Return the name under which to store a login: no other one that works is replaced."""
     known = {one.name: one for one in Profiles.find().all()}
     for name, one in known.items():
@@ -274,13 +274,13 @@ def _profile_for(node: Target, local: Path, entry: SyncFolder | None) -> str:
     return Profiles.find().unused_name(f"{urlsplit(node.url).hostname}-{local.name}")
 
 
-def _is_login_invalid(login: Profile, node: Target) -> bool:
+def _is_login_invalid(login: Profile, node: TargetNode) -> bool:
     """Whether its server refuses a login, or is ``node`` and has a new certificate authority.
 
     A login whose server cannot be asked may still be good.
     """
     try:
-        send_request(Target(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
+        send_request(TargetNode(login.url, login.key, login.cluster_ca), "GET", "/auth/keys")
     except CommandError as error:
         is_replaced = login.url == node.url and isinstance(error.__cause__, UntrustedError)
         return is_replaced or error.exit_code == Exit.NODE_REFUSED

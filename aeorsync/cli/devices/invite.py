@@ -27,7 +27,7 @@ from aeorsync.cli.private.opening import require_plain
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.config.folders import RemoteLocation, parse_local
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import RawValue
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
 from aeorsync.errors import AeorError, BadRequestError
@@ -126,7 +126,7 @@ def invite(
         sys.stdout.flush()  # a foreground node keeps the command running
 
 
-def _create_invitation(target: Target, body: dict[str, Any]) -> JsonResponse:
+def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse:
     from aeorsync.cli.node_call import send_request  # noqa: PLC0415
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
@@ -144,7 +144,7 @@ def _create_invitation(target: Target, body: dict[str, Any]) -> JsonResponse:
 
 def _folder(
     text: str, caller: RequestOptions, *, has_service: bool, may_merge: bool
-) -> tuple[Target, TreePath]:
+) -> tuple[TargetNode, TreePath]:
     """Resolve a folder argument to a node and a path on it."""
     is_url = text.startswith(_URLS)
     local = None if is_url else parse_local(RawValue(text, "PATH"))
@@ -181,7 +181,7 @@ def _folder(
     return _set_up_sync(local or Path(), caller, has_service=has_service, may_merge=may_merge)
 
 
-def _require_plain(node: Target, path: TreePath) -> None:
+def _require_plain(node: TargetNode, path: TreePath) -> None:
     """Reject a private folder, since an invitation's key would reach only its marker file."""
     why = (
         "an invitation code cannot unlock it. For a passphrase and an API key: aeorsync "
@@ -215,7 +215,7 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
 
 def _set_up_sync(
     local: Path, caller: RequestOptions, *, has_service: bool, may_merge: bool
-) -> tuple[Target, TreePath]:
+) -> tuple[TargetNode, TreePath]:
     """Keep a folder of this machine in sync with one of its name on the node."""
     from aeorsync.cli.devices.folder_setup import configured_folders, set_up_folder  # noqa: PLC0415
 
@@ -244,7 +244,7 @@ def _set_up_sync(
     return node, path
 
 
-def _confirm_merge(node: Target, path: TreePath, local: Path) -> None:
+def _confirm_merge(node: TargetNode, path: TreePath, local: Path) -> None:
     """Ask before a local folder is merged into one of the node that is public or not empty."""
     from aeorsync.cli.admin.api_keys import list_visible_keys  # noqa: PLC0415
 
@@ -310,7 +310,7 @@ def _render_qr_code(link: str) -> str:
     return drawn.getvalue().rstrip("\n")
 
 
-def _await_guest(node: Target, made: JsonResponse, *, may_write: bool) -> None:
+def _await_guest(node: TargetNode, made: JsonResponse, *, may_write: bool) -> None:
     """Wait until the code is redeemed, and report who redeemed it."""
     place = f"/invitations/{made['code'].partition('-')[0]}"
 

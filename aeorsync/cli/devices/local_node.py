@@ -21,7 +21,7 @@ from aeorsync.cli.devices.service import Service, ServiceManager, command_of, in
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
-from aeorsync.config.settings import Exit, Target, is_loopback
+from aeorsync.config.settings import Exit, TargetNode, is_loopback
 from aeorsync.config.target import is_unconfigured, stored_key
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import PORT
@@ -41,7 +41,7 @@ _NO_RESPONSE_ERRORS: Final = (UnavailableError, SilentError)
 
 @contextmanager
 def ensure_node_running(
-    node: Target, *, may_start: bool, is_named: bool, has_service: bool
+    node: TargetNode, *, may_start: bool, is_named: bool, has_service: bool
 ) -> Iterator[None]:
     """Ensure that a node is running during the block, and afterwards if it is a service.
 

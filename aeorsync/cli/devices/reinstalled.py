@@ -14,7 +14,7 @@ from aeorsync.cli.node_call import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
@@ -25,7 +25,7 @@ _TRIES: Final = 40
 _PAUSE_S: Final = 0.25
 
 
-def is_reinstalled(folder: SyncFolder, node: Target, cluster: str | None) -> bool:
+def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) -> bool:
     """Whether a folder was synced with another cluster at the address of ``node``."""
     known = {note.cluster for _, note in _records(folder) if note.cluster}
     if not (cluster and known) or cluster in known:
@@ -34,7 +34,7 @@ def is_reinstalled(folder: SyncFolder, node: Target, cluster: str | None) -> boo
     return known.isdisjoint(send_request(node, "GET", "/blobs/config").get("formerly", ()))
 
 
-def require_consent(local: Path, node: Target) -> None:
+def require_consent(local: Path, node: TargetNode) -> None:
     """Ask at the terminal whether the new cluster may get the folder; raise unless it may."""
     text = printable(
         f"{node.url} is not the node that {local} was synced with; it may have been reinstalled."

@@ -12,7 +12,7 @@ import typer
 
 from aeorsync.cli.commands import ServerOptions
 from aeorsync.cli.private.name_guard import require_no_private_names
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError
 
@@ -28,7 +28,7 @@ def is_plain(text: str, context: typer.Context) -> bool:
     return text.isprintable() if QUOTES in context.meta else bool(_PLAIN.fullmatch(text))
 
 
-def server_of(context: typer.Context) -> Target:
+def server_of(context: typer.Context) -> TargetNode:
     """Return the server that the options in a line name, or else the usual one."""
     given = context.params
     return ServerOptions(given.get("url"), given.get("key"), given.get("profile")).node

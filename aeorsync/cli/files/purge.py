@@ -26,7 +26,7 @@ from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -219,7 +219,7 @@ def preview(where: ServerPath, there: str, *, old_versions: bool = False) -> Jso
 
 
 def start(
-    node: Target, path: str, seen: str | None, *, old_versions: bool = False
+    node: TargetNode, path: str, seen: str | None, *, old_versions: bool = False
 ) -> JsonResponse:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
@@ -288,7 +288,7 @@ def _format_first_names(names: Sequence[str]) -> str:
     return join_printable(names[:_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def await_nodes(node: Target, name: str) -> JsonResponse:
+def await_nodes(node: TargetNode, name: str) -> JsonResponse:
     """Wait for the nodes that can be reached, and return how far all are."""
     with console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
@@ -301,7 +301,7 @@ def await_nodes(node: Target, name: str) -> JsonResponse:
     return _fetch_purge_status(node, name)
 
 
-def _fetch_purge_status(node: Target, name: str) -> JsonResponse:
+def _fetch_purge_status(node: TargetNode, name: str) -> JsonResponse:
     return next(one for one in send_request(node, "GET", PURGES)["items"] if one["id"] == name)
 
 

@@ -1,17 +1,17 @@
 """Advice that several commands print; imports nothing large."""
 
-from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, KEY_VARIABLE, Profiles, Target
+from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, KEY_VARIABLE, Profiles, TargetNode
 from aeorsync.errors import ReadOnlyError, UnauthorizedError
 
 
-def first_steps(node: Target) -> str:
+def first_steps(node: TargetNode) -> str:
     """Return advice on how to begin, if the user has named no server and none runs here."""
     if node.url != DEFAULT_URL or Profiles.find().all():
         return ""
     return ". Start a node here: aeorsync start; or use another server: aeorsync login URL"
 
 
-def unknown_authority(node: Target) -> str:
+def unknown_authority(node: TargetNode) -> str:
     """Return what to do about a server whose certificate an unknown authority signed."""
     if Profiles.find().ca_fingerprint_of(node.url) is None:
         return (
@@ -26,7 +26,7 @@ def unknown_authority(node: Target) -> str:
     )
 
 
-def access_revoked(node: Target) -> str:
+def access_revoked(node: TargetNode) -> str:
     """Return advice for a key that the server used to accept and now rejects."""
     return (
         "This computer's access was revoked. Your files are kept. To reconnect, ask for a "
@@ -34,14 +34,14 @@ def access_revoked(node: Target) -> str:
     )
 
 
-def _login_command(node: Target) -> str:
+def _login_command(node: TargetNode) -> str:
     """Return the command that replaces a login, in the profile that has its key."""
     names = Profiles.find().names_for_key(node.url, node.key)
     flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
     return f"aeorsync login {node.url}{next(flags, '')}"
 
 
-def explain_key_refusal(node: Target, error: Exception, message: str) -> str:
+def explain_key_refusal(node: TargetNode, error: Exception, message: str) -> str:
     """Return why a server refuses the key, and what to do."""
     if isinstance(error, ReadOnlyError):
         return message  # no key may do it

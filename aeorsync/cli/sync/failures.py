@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 from aeorsync.cli.output import hints
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import uses_stored_key
 from aeorsync.errors import (
     AeorError,
@@ -88,7 +88,7 @@ def is_mistyped(error: Exception, record: FolderRecord) -> bool:
     return isinstance(error, PrivateFolderError) and not record.ledger.exists()
 
 
-def explain_failure(error: Exception, folder: SyncFolder, node: Target | None) -> str:
+def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | None) -> str:
     """Return what went wrong with a folder and what to do; ``node`` is the server it called."""
     reason = describe(error)
     if node is not None:

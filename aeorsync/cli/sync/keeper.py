@@ -44,7 +44,7 @@ from aeorsync.client.call import PATIENCE_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.roots import find_root
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Exit, Target, may_force_color, resolve_target
+from aeorsync.config.settings import Exit, TargetNode, may_force_color, resolve_target
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
@@ -193,7 +193,7 @@ class FolderRunner:
         self._reported_problems: dict[str, events.Problem] = {}
         record = places.find_or_new(folder.local, folder.remote.url, folder.remote.path)
         self._status = StatusWriter(record, folder, is_real=not sync_options.dry_run)
-        self._node: Target | None = None
+        self._node: TargetNode | None = None
         self._watcher: Watcher | None = None
         if sync_options.watch and not sync_options.dry_run:
             self._watcher = Watcher(folder, places, self._status, self._find_node, self._report)
@@ -233,7 +233,7 @@ class FolderRunner:
     def _record(self) -> FolderRecord:
         return self._status.record
 
-    def _find_node(self) -> Target:
+    def _find_node(self) -> TargetNode:
         return resolve_target(self._folder.remote.url, self._how.key, profile=self._folder.profile)
 
     async def _run_once(self) -> int:
@@ -243,7 +243,7 @@ class FolderRunner:
             except RecordsLostError as error:
                 self._report(events.Noted("", error.message))
 
-    async def _sync(self, node: Target) -> int:
+    async def _sync(self, node: TargetNode) -> int:
         """Open the server, the folder and the ledger, and make passes."""
         self._node = node
         async with AsyncExitStack() as stack:

@@ -27,7 +27,7 @@ from aeorsync.cli.sync.known_pair import KnownPair
 from aeorsync.cli.sync.status_notes import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.settings import Target
+from aeorsync.config.settings import TargetNode
 from aeorsync.errors import AeorError, BusyError, DeniedError
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.database import RecordsLostError
@@ -57,7 +57,7 @@ class Watcher:
         folder: SyncFolder,
         registry: FolderRegistry,
         status: StatusWriter,
-        find_node: Callable[[], Target],
+        find_node: Callable[[], TargetNode],
         report: Report,
     ) -> None:
         """``find_node`` reads the server's address and the key from the current login."""
@@ -67,7 +67,7 @@ class Watcher:
         self._status = status
         self._find_node = find_node
         self._report = report
-        self._node: Target | None = None
+        self._node: TargetNode | None = None
         self._pair = KnownPair(folder)
         self._started_at = SystemClock().now_ms()
         self._was_paused = False
@@ -75,7 +75,7 @@ class Watcher:
         self._heartbeat_lock = threading.Lock()
         self._responsible_for: Path | None = None
 
-    async def run(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+    async def run(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         """Call ``sync`` again whenever it fails, until cancelled; raise only a permanent error."""
         try:
             await run_until_first_done(self._sync_forever(sync), self._beat_forever())
@@ -100,7 +100,7 @@ class Watcher:
 
     # Attempts
 
-    async def _sync_forever(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+    async def _sync_forever(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         while True:
             try:
                 await run_until_first_done(self._attempt(sync), self._until_paused())
@@ -120,7 +120,7 @@ class Watcher:
                 await self.retry.wait(seconds, self._until_user_acts)
             await self._sit_out_pause()
 
-    async def _attempt(self, sync: Callable[[Target], Coroutine[Any, Any, object]]) -> None:
+    async def _attempt(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
         await bridge.run(self._refuse_forgotten)
         await bridge.run(self._select_record)
         if not await bridge.run(self._publish):
@@ -135,7 +135,7 @@ class Watcher:
         self._status.use(self._registry.find_or_new(self._folder.local, remote.url, remote.path))
         self._pair.learn(self._status.record, self._status.note)
 
-    def _current_node(self) -> Target:
+    def _current_node(self) -> TargetNode:
         """Return the server and the key. A login that existed at the start may come back."""
         try:
             return self._find_node()
@@ -195,7 +195,7 @@ class Watcher:
             if await bridge.run(self._user_state) != before:
                 return
 
-    def _user_state(self) -> tuple[Target | None, int | None]:
+    def _user_state(self) -> tuple[TargetNode | None, int | None]:
         """Return what a login, a single run and ``sync forget`` change. Blocking."""
         node = note = None
         with suppress(AeorError, OSError):

@@ -9,7 +9,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
-from aeorsync.config.settings import Exit, Target
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.paths import parse
 from aeorsync.folder.disk.temp_names import ID_FILE
 
@@ -31,7 +31,7 @@ def test_a_new_key_replaces_only_an_invalid_login(
     notes, path = tmp_path / "notes", parse("/notes")
     Profiles.find().save(Profile(DEFAULT_PROFILE, URL, "old"))
     folders.add(folders.find_config_file(None), SyncFolder(notes, RemoteLocation(URL, path)))
-    node = Target(URL, "new")
+    node = TargetNode(URL, "new")
     folder_setup.set_up_folder(node, path, notes, may_write=True, has_service=False, quiet=True)
     kept = Profiles.find().get(DEFAULT_PROFILE)
     assert kept is not None
@@ -47,7 +47,7 @@ def test_the_id_file_is_not_counted_among_the_files_of_a_folder(
     notes.mkdir()
     for name in ("a.txt", ".hidden", ID_FILE):
         (notes / name).touch()
-    node, path = Target(URL, "key"), parse("/notes")
+    node, path = TargetNode(URL, "key"), parse("/notes")
     assert (
         folder_setup.set_up_folder(
             node, path, notes, may_write=True, has_service=False, quiet=True
@@ -65,7 +65,7 @@ def test_a_listed_folder_that_stays_pull_only_is_reported(
     notes, path = tmp_path / "notes", parse("/notes")
     for key, may_write in (("reads", False), ("writes", True)):
         assert not capsys.readouterr().err
-        node = Target(URL, key)
+        node = TargetNode(URL, key)
         folder_setup.set_up_folder(
             node, path, notes, may_write=may_write, has_service=False, quiet=True
         )

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.output import hints
-from aeorsync.config.settings import DEFAULT_URL, Profile, Profiles, Target
+from aeorsync.config.settings import DEFAULT_URL, Profile, Profiles, TargetNode
 from aeorsync.errors import DeniedError, ReadOnlyError, UnauthorizedError
 
 
@@ -13,17 +13,17 @@ def test_the_suggested_next_step_depends_on_the_stored_logins(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    nobody, refused = Target(DEFAULT_URL, None), UnauthorizedError("why")
+    nobody, refused = TargetNode(DEFAULT_URL, None), UnauthorizedError("why")
     assert "aeorsync start" in hints.first_steps(nobody)
     assert "logged in" not in hints.explain_key_refusal(nobody, refused, "why")
     Profiles.find().save(Profile("default", "http://a:1", "aeor_k_some"))
     assert hints.first_steps(nobody) == ""
     told = hints.explain_key_refusal(nobody, refused, "why")
     assert f"you are logged in to http://a:1. Log in: aeorsync login {DEFAULT_URL}" in told
-    assert hints.explain_key_refusal(Target(DEFAULT_URL, "key"), refused, "why").startswith(
+    assert hints.explain_key_refusal(TargetNode(DEFAULT_URL, "key"), refused, "why").startswith(
         "why. Log in again"
     )
-    denied = hints.explain_key_refusal(Target(DEFAULT_URL, "key"), DeniedError("no"), "no")
+    denied = hints.explain_key_refusal(TargetNode(DEFAULT_URL, "key"), DeniedError("no"), "no")
     assert denied.startswith("no; supply a key with this permission")
-    closed = hints.explain_key_refusal(Target(DEFAULT_URL, "key"), ReadOnlyError("no"), "no")
+    closed = hints.explain_key_refusal(TargetNode(DEFAULT_URL, "key"), ReadOnlyError("no"), "no")
     assert closed == "no", "no key may do it"
