@@ -23,7 +23,7 @@ def resolve_path(text: str, server: ServerOptions) -> ServerPath:
     if text.strip("/") and not text.startswith(("http://", "https://")) and _has_synced_folders():
         from aeorsync.cli.local_paths import resolve_local  # noqa: PLC0415  # loads the registry
 
-        is_name = not values.NOT_IN_NAMES.search(text)
+        is_name = not values.FORBIDDEN_IN_NAMES.search(text)
         if is_name and (found := resolve_local(text, server)) is not None:
             return found
     if starts_with_dot(text):

@@ -313,7 +313,7 @@ def parse_max_delete(given: RawValue) -> DeleteLimit:
 def parse_globs(texts: Sequence[str], origin: str) -> tuple[str, ...]:
     """Return patterns in gitignore syntax after checking each."""
     for text in texts:
-        if not text.strip() or values.NOT_IN_NAMES.search(text):
+        if not text.strip() or values.FORBIDDEN_IN_NAMES.search(text):
             raise RawValue(text, origin).error("is not a pattern")
     return tuple(texts)
 

@@ -41,7 +41,7 @@ _DETECTOR_RANGES = {
 }
 """The minimum and maximum of each field of `DetectorSettings`."""
 LogFormat = Literal["pretty", "json"]
-NOT_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
+FORBIDDEN_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 """Line breaks and escapes, which are mistakes in quoting, and bytes that are not UTF-8."""
 
 SECRETS: Final = (
@@ -148,7 +148,7 @@ def parse_duration(given: RawValue, low: int, high: int) -> int:
 
 def parse_path(given: RawValue) -> Path:
     """Return a path, with a leading ``~`` replaced; nothing is looked up on disk."""
-    if not given.text or NOT_IN_NAMES.search(given.text):
+    if not given.text or FORBIDDEN_IN_NAMES.search(given.text):
         raise given.error("is not the name of a file or folder")
     try:
         return Path(given.text).expanduser()
