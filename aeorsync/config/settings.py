@@ -33,7 +33,7 @@ from aeorsync.config.target import (
     resolve_target,
 )
 from aeorsync.config.values import (
-    SECRETS,
+    SECRET_VARIABLES,
     AuthMode,
     Exit,
     LogFormat,
@@ -246,7 +246,7 @@ def preserve_environment() -> Iterator[None]:
 def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) -> Iterator[str]:
     """Yield a warning for each unknown variable that looks like a misspelt setting."""
     others = [DEBUG_VARIABLE, URL_VARIABLE, CA_VARIABLE, KEY_VARIABLE, PROFILE_VARIABLE]
-    others += [*SECRETS, *(f"{name}_FILE" for name in SECRETS)]
+    others += [*SECRET_VARIABLES, *(f"{name}_FILE" for name in SECRET_VARIABLES)]
     known = {name.removeprefix(_PREFIX) for name in (*others, *(one.env for one in SETTINGS))}
     for name in sorted(environment):
         word = name.removeprefix(_PREFIX)
@@ -307,7 +307,7 @@ def _as_text(setting: Setting, value: object, origin: str) -> RawValue:
     others: dict[type, set[type]] = {list: {str}, dict: {str}, bool: {bool, str}}
     if type(value) not in others.get(setting.kind, {setting.kind}):
         found = (
-            "" if setting.env in SECRETS or setting.name == "postgres" else f", not {value!r:.60}"
+            "" if setting.env in SECRET_VARIABLES or setting.name == "postgres" else f", not {value!r:.60}"
         )
         raise config_error(f"{origin}: must be {_TYPE_NAMES[setting.kind]}{found}")
     return RawValue(str(value), origin)

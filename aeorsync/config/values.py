@@ -44,7 +44,7 @@ LogFormat = Literal["pretty", "json"]
 FORBIDDEN_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 """Line breaks and escapes, which are mistakes in quoting, and bytes that are not UTF-8."""
 
-SECRETS: Final = (
+SECRET_VARIABLES: Final = (
     "AEORSYNC_KEY",
     "AEORSYNC_JOIN_TOKEN",
     "AEORSYNC_CLUSTER_TOKEN",
@@ -336,7 +336,7 @@ def read_env_variable(environment: Mapping[str, str], name: str) -> str:
     Raises `StartupError` if the file of a secret cannot be read.
     """
     text = environment.get(name, "").removesuffix("\r")
-    if text or name not in SECRETS:
+    if text or name not in SECRET_VARIABLES:
         return text
     file = read_env_variable(environment, f"{name}_FILE")
     try:
