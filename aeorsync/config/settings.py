@@ -350,7 +350,7 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
         jwt_expiry=values.parse_int(given["jwt_expiry"], 60, 4 * WEEK),
         log_format=values.parse_log_format(given["log_format"]),
         sync_interval=values.parse_int(given["sync_interval"], 1, 3600),
-        failure_detector=values.parse_detector(given["failure_detector"]),
+        failure_detector=values.parse_detector_settings(given["failure_detector"]),
         replace_after=values.parse_int(given["replace_after"], 10, 2_592_000),
         auto_sync=values.parse_switch(given["auto_sync"]),
         consistency=values.parse_consistency(given["consistency"]),

@@ -122,7 +122,7 @@ def parse_int(given: RawValue, low: int, high: int) -> int:
     raise given.error(f"is not a whole number from {low} to {high}")
 
 
-def parse_detector(given: RawValue) -> DetectorSettings:
+def parse_detector_settings(given: RawValue) -> DetectorSettings:
     """Return the numbers of the failure detector; each may be given as ``NAME=NUMBER``."""
     numbers = {}
     for part in filter(None, map(str.strip, given.text.split(","))):

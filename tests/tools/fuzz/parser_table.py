@@ -1419,7 +1419,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "numbers of the failure detector",
-        given(values.parse_detector),
+        given(values.parse_detector_settings),
         lines("phi_threshold=12,suspicion_s=8", "samples = 20"),
         ("config.values:parse_detector",),
     ),
