@@ -83,10 +83,14 @@ def server_of_synced_folder(status: StatusRecord, server: ServerOptions) -> Targ
     """Return the server of a synced folder, with the key from the options or a login."""
     if (server.url is not None or server.profile is not None) and status.is_at(server.node.url):
         return server.node
-    return target.resolve_folder_target((status.url, *status.addresses), server.key, status.profile)
+    return target.resolve_folder_target(
+        (status.url, *status.addresses), server.key, status.profile
+    )
 
 
-def _means_server_path(text: str, synced: SyncedPath, server: ServerOptions, node: TargetNode) -> bool:
+def _means_server_path(
+    text: str, synced: SyncedPath, server: ServerOptions, node: TargetNode
+) -> bool:
     """Whether an argument that lies in a synced folder names something else on the server."""
     names = Path(text).parts[text.startswith("/") :]
     is_same_path = "/" + "/".join(names) == synced.path

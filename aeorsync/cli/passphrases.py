@@ -5,7 +5,12 @@ from typing import Final
 
 import typer
 
-from aeorsync.config.settings import NEW_PASSPHRASE_VARIABLE, PASSPHRASE_VARIABLE, Exit, read_secret
+from aeorsync.config.settings import (
+    NEW_PASSPHRASE_VARIABLE,
+    PASSPHRASE_VARIABLE,
+    Exit,
+    read_secret,
+)
 from aeorsync.errors import StartupError
 from aeorsync.runtime.redact import printable
 

@@ -15,7 +15,12 @@ import typer
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import setting_option
-from aeorsync.config.settings import is_debug_enabled, is_service, load, misspelled_variable_warnings
+from aeorsync.config.settings import (
+    is_debug_enabled,
+    is_service,
+    load,
+    misspelled_variable_warnings,
+)
 from aeorsync.errors import NotYetError, StartupError
 
 EPILOG: Final = """\

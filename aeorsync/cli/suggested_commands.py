@@ -22,7 +22,9 @@ def path_command(name: str, where: ServerPath, *options: str) -> str:
     return printable(shlex.join(("aeorsync", name, str(where.local), *options)))
 
 
-def undo_resolving_command(node: TargetNode, paths: Iterable[str], version: str | None = None) -> str:
+def undo_resolving_command(
+    node: TargetNode, paths: Iterable[str], version: str | None = None
+) -> str:
     """Return the command that reopens resolved conflicts."""
     which = () if version is None else ("--version", version)
     return node_command(node, "conflicts", "undo", *paths, *which)

@@ -29,8 +29,8 @@ from aeorsync.config.target import (
     KEY_VARIABLE,
     URL_VARIABLE,
     TargetNode,
-    stored_key,
     resolve_target,
+    stored_key,
 )
 from aeorsync.config.values import (
     SECRET_VARIABLES,
@@ -184,7 +184,9 @@ def load(flags: Mapping[str, str | None], environment: Mapping[str, str] = os.en
     config = explicit.get("config", given["config"])
     if config.text:
         given |= _from_file(values.parse_path(config))
-    settings = _check_consistency(_with_stored_login(_build_settings(given | explicit), environment))
+    settings = _check_consistency(
+        _with_stored_login(_build_settings(given | explicit), environment)
+    )
     if settings.shared is None:
         return settings
     return msgspec.structs.replace(
@@ -307,7 +309,9 @@ def _as_text(setting: Setting, value: object, origin: str) -> RawValue:
     others: dict[type, set[type]] = {list: {str}, dict: {str}, bool: {bool, str}}
     if type(value) not in others.get(setting.kind, {setting.kind}):
         found = (
-            "" if setting.env in SECRET_VARIABLES or setting.name == "postgres" else f", not {value!r:.60}"
+            ""
+            if setting.env in SECRET_VARIABLES or setting.name == "postgres"
+            else f", not {value!r:.60}"
         )
         raise config_error(f"{origin}: must be {_TYPE_NAMES[setting.kind]}{found}")
     return RawValue(str(value), origin)

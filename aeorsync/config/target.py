@@ -112,7 +112,9 @@ def stored_ca_file(
 
 def uses_stored_key(node: TargetNode, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
-    return node.key is not None and bool(Profiles.find(environment).names_for_key(node.url, node.key))
+    return node.key is not None and bool(
+        Profiles.find(environment).names_for_key(node.url, node.key)
+    )
 
 
 def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | None:

@@ -173,7 +173,7 @@ def parse_url(given: RawValue) -> str:
         raise given.error("is not a URL") from error
     if parts.scheme not in {"http", "https"} or not host:
         raise given.error("is not a URL like http://host:6830 or https://host")
-    if not re.fullmatch(r"[\w.:%\[\]-]+", parts.netloc) or not _is_plain(given.text):
+    if not re.fullmatch(r"[\w.:%\[\]-]+", parts.netloc) or not _is_printable_word(given.text):
         raise given.error("is a URL with an invalid character")
     if parts.query or parts.fragment:
         raise given.error("must end with its path, without ? or #")
@@ -213,12 +213,12 @@ def parse_host(given: RawValue) -> str:
     """Return an address or a host name, without brackets."""
     host = given.text.removeprefix("[").removesuffix("]")
     is_address = ":" in host and _is_address(host)
-    if (is_address and _is_plain(host)) or re.fullmatch(r"[A-Za-z0-9._-]{1,253}", host):
+    if (is_address and _is_printable_word(host)) or re.fullmatch(r"[A-Za-z0-9._-]{1,253}", host):
         return host
     raise given.error("is not an address or a host name (the port is a separate setting)")
 
 
-def _is_plain(text: str) -> bool:
+def _is_printable_word(text: str) -> bool:
     return text.isprintable() and " " not in text
 
 

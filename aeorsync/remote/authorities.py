@@ -11,7 +11,7 @@ from typing import Final
 
 from aeorsync.errors import UNREADABLE, AeorError, NotFoundError, UntrustedError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import trust_any_certificate, load_trust, trust_cluster
+from aeorsync.remote.trust import load_trust, trust_any_certificate, trust_cluster
 
 CA_CERTIFICATE_PATH: Final = "/system/authority.pem"
 _DEADLINE_S: Final = 10.0

@@ -89,7 +89,8 @@ class Forwarder:
             trust = self._trust() if address.startswith("https:") else _NO_TLS
             self._address = address
             self._client = httpx.AsyncClient(
-                transport=ConnectionPool(trust, _POOL_SIZE, _KEEP_ALIVE_S, _LIVENESS_TIMEOUTS), trust_env=False
+                transport=ConnectionPool(trust, _POOL_SIZE, _KEEP_ALIVE_S, _LIVENESS_TIMEOUTS),
+                trust_env=False,
             )
         return self._client
 

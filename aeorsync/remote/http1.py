@@ -319,7 +319,9 @@ class Http1Connection(asyncio.BufferedProtocol):
 
     # Waiting
 
-    async def _wait_for_event(self, seconds: float | None, timeout_error: type[httpx.TimeoutException]) -> None:
+    async def _wait_for_event(
+        self, seconds: float | None, timeout_error: type[httpx.TimeoutException]
+    ) -> None:
         """Wait for the next event of the connection."""
         if self._failure is not None:
             raise self._failure
@@ -361,7 +363,8 @@ def _encode_head(request: httpx.Request, proxy: Proxy | None) -> bytes:
             raise httpx.LocalProtocolError("a request header contains a line break")
         parts += (name, b": ", value, b"\r\n")
     if any(
-        forbidden in request.url.raw_path or b" " in request.url.raw_path for forbidden in _FORBIDDEN_BYTES
+        forbidden in request.url.raw_path or b" " in request.url.raw_path
+        for forbidden in _FORBIDDEN_BYTES
     ):
         raise httpx.LocalProtocolError("the request path contains a line break or a space")
     parts.append(b"\r\n")

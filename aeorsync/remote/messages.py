@@ -208,7 +208,9 @@ def _read_error_body(body: bytes) -> _ErrorBody:
         decoded = _ErrorBody(
             "" if _is_html(body) else body[:_MAX_ERROR_LENGTH].decode("utf-8", "replace")
         )
-    error, message = (redact(text[:_MAX_ERROR_LENGTH]) for text in (decoded.error, decoded.message))
+    error, message = (
+        redact(text[:_MAX_ERROR_LENGTH]) for text in (decoded.error, decoded.message)
+    )
     lines = tuple(redact(line[:_MAX_ERROR_LENGTH]) for line in decoded.lines[:_MAX_ERROR_LINES])
     found = redact(decoded.fingerprint[:_MAX_ERROR_LENGTH])
     return msgspec.structs.replace(

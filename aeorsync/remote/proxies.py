@@ -120,7 +120,8 @@ class Proxy(NamedTuple):
         _, result, _, kind = await _read_exactly(sock, 4)
         if result:
             raise OSError(
-                None, _SOCKS_ERRORS.get(result, f"it rejected the connection (SOCKS error {result})")
+                None,
+                _SOCKS_ERRORS.get(result, f"it rejected the connection (SOCKS error {result})"),
             )
         size = {1: 4, 4: 16}.get(kind) or (await _read_exactly(sock, 1))[0]
         await _read_exactly(sock, size + 2)

@@ -89,7 +89,9 @@ def trust_cluster(authority: str) -> ssl.SSLContext:
 class MemberTrust:
     """Trusts the members of this node's cluster, and peers with certificates from other CAs."""
 
-    def __init__(self, authority: str, others: ssl.SSLContext, check_not_revoked: Callable[[int], None]) -> None:
+    def __init__(
+        self, authority: str, others: ssl.SSLContext, check_not_revoked: Callable[[int], None]
+    ) -> None:
         """Trust the cluster that has this CA certificate (PEM)."""
         # For certificates signed by the cluster's CA.
         self.members = trust_cluster(authority)

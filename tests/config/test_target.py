@@ -5,7 +5,14 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config import folders
-from aeorsync.config.settings import DEFAULT_URL, Exit, Profile, Profiles, TargetNode, resolve_target
+from aeorsync.config.settings import (
+    DEFAULT_URL,
+    Exit,
+    Profile,
+    Profiles,
+    TargetNode,
+    resolve_target,
+)
 from aeorsync.config.xdg import app_directory as home_of
 from aeorsync.errors import StartupError
 
@@ -41,7 +48,9 @@ def test_a_key_is_never_shown() -> None:
 
 
 def test_commands_trust_the_same_ca_file_as_nodes() -> None:
-    assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": "ca.pem"}).cluster_ca == Path("ca.pem")
+    assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": "ca.pem"}).cluster_ca == Path(
+        "ca.pem"
+    )
     assert resolve_target(None, None, {"AEORSYNC_CLUSTER_CA": ""}).cluster_ca is None
 
 
@@ -60,7 +69,9 @@ def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
     assert resolve_target(None, None, home(tmp_path, AEORSYNC_PROFILE="work")) == TargetNode(
         "http://b:2", "k2"
     )
-    assert resolve_target(None, None, home(tmp_path), profile="work") == TargetNode("http://b:2", "k2")
+    assert resolve_target(None, None, home(tmp_path), profile="work") == TargetNode(
+        "http://b:2", "k2"
+    )
     told = home(tmp_path, AEORSYNC_URL="http://c:3", AEORSYNC_KEY="k3")
     assert resolve_target(None, None, told) == TargetNode("http://c:3", "k3")
     assert resolve_target(None, None, told, profile="work") == TargetNode("http://b:2", "k2")

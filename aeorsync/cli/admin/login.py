@@ -16,7 +16,14 @@ from aeorsync.cli.node_call import CommandError, JsonOption, ProfileOption, erro
 from aeorsync.cli.output.text import say, say_json, table
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
-from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, Exit, Profile, Profiles, TargetNode
+from aeorsync.config.settings import (
+    DEFAULT_PROFILE,
+    DEFAULT_URL,
+    Exit,
+    Profile,
+    Profiles,
+    TargetNode,
+)
 from aeorsync.config.target import (
     CA_VARIABLE,
     FINGERPRINT_VARIABLE,

@@ -71,7 +71,9 @@ class AccessOptions:
         return api_rules
 
 
-def warn_of_unmatched_denials(node: TargetNode, api_rules: Sequence[Mapping[str, str]] | None) -> None:
+def warn_of_unmatched_denials(
+    node: TargetNode, api_rules: Sequence[Mapping[str, str]] | None
+) -> None:
     """Warn of each rule that denies a path which the node does not have."""
     denied = (
         glob for rule in api_rules or () for glob, flags in rule.items() if flags == _NO_ACCESS

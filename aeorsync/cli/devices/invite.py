@@ -133,7 +133,9 @@ def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse
     try:
         return send_request(target, "POST", "/invitations", body)
     except CommandError as error:
-        if not (isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__)):
+        if not (
+            isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__)
+        ):
             raise
         text = (
             f"{target.url} runs an older version that does not support invitation codes. "

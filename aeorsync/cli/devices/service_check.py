@@ -148,7 +148,9 @@ def _to_replace(note: StatusRecord, stays: ServiceManager) -> str:
 def _while_waiting(status: FolderStatus, stays: ServiceManager) -> str:
     advice = [status.advice]
     if service_environment.file_path().exists():
-        advice.append(f"Its proxy and certificate variables are in {service_environment.file_path()}.")
+        advice.append(
+            f"Its proxy and certificate variables are in {service_environment.file_path()}."
+        )
     if stays is ServiceManager.CRON:
         advice.append(f"If it still uses old settings: {_to_replace(status.note, stays)}")
     return " ".join(advice)

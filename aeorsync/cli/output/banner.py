@@ -29,7 +29,7 @@ from rich.text import Text
 
 from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.cli.output.streams import discard_stdout
-from aeorsync.config.settings import Exit, is_stdout_journal, is_loopback
+from aeorsync.config.settings import Exit, is_loopback, is_stdout_journal
 from aeorsync.errors import StartupError
 from aeorsync.runtime.disk.durable import write_once
 from aeorsync.runtime.log import get_logger

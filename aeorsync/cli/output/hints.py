@@ -1,6 +1,12 @@
 """Advice that several commands print; imports nothing large."""
 
-from aeorsync.config.settings import DEFAULT_PROFILE, DEFAULT_URL, KEY_VARIABLE, Profiles, TargetNode
+from aeorsync.config.settings import (
+    DEFAULT_PROFILE,
+    DEFAULT_URL,
+    KEY_VARIABLE,
+    Profiles,
+    TargetNode,
+)
 from aeorsync.errors import ReadOnlyError, UnauthorizedError
 
 

@@ -100,7 +100,9 @@ class Watcher:
 
     # Attempts
 
-    async def _sync_forever(self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]) -> None:
+    async def _sync_forever(
+        self, sync: Callable[[TargetNode], Coroutine[Any, Any, object]]
+    ) -> None:
         while True:
             try:
                 await run_until_first_done(self._attempt(sync), self._until_paused())

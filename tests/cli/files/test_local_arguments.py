@@ -142,7 +142,9 @@ def test_a_dot_outside_a_synced_folder_is_explained(run, docs):
 def test_the_key_of_another_server_is_not_sent_to_that_of_a_folder(node, tmp_path):
     variables = {"AEORSYNC_URL": node.url, "AEORSYNC_KEY": node.key, "HOME": str(tmp_path)}
     assert resolve_folder_target(["http://other:1"], None, None, variables).key is None
-    assert resolve_folder_target(["http://other:1", node.url], None, None, variables).key == node.key
+    assert (
+        resolve_folder_target(["http://other:1", node.url], None, None, variables).key == node.key
+    )
 
 
 def test_ls_at_shows_the_folder_as_it_was(run, client, docs, root):

@@ -80,7 +80,7 @@ from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
 from aeorsync.remote.framed import error_from_frame
-from aeorsync.remote.peer import read_tree_nodes, read_diff_page, read_unchanged_reply
+from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
