@@ -4,7 +4,7 @@ from aeorsync.cluster.members.join import Dial, as_startup_errors, dialer
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import StartupError
-from aeorsync.remote.authorities import fetch_untrusted_ca, is_trusted, trust_prompt
+from aeorsync.remote.ca_bootstrap import fetch_untrusted_ca, is_trusted, trust_prompt
 from aeorsync.remote.trust import trust_cluster
 
 

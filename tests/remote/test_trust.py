@@ -11,7 +11,7 @@ import pytest
 from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
-from aeorsync.remote.authorities import fetch_untrusted_ca
+from aeorsync.remote.ca_bootstrap import fetch_untrusted_ca
 from aeorsync.remote.trust import MemberTrust, load_trust, system_trust, tls_error, trust_cluster
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates

@@ -15,7 +15,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.authorities import authority_of
 from aeorsync.core.auth.serials import Serial, format_serial
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.remote.authorities import CA_CERTIFICATE_PATH
+from aeorsync.remote.ca_bootstrap import CA_CERTIFICATE_PATH
 from aeorsync.runtime import bridge
 
 MEDIA = "application/x-x509-ca-cert"

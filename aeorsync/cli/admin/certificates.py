@@ -47,7 +47,7 @@ def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
     """Print the CA certificate (PEM) for programs that need to trust the nodes."""
     node = ServerOptions(url).node
     # Imported here: HTTP takes a while to load, and help and refusals need not wait for it.
-    from aeorsync.remote.authorities import fetch_trusted_ca  # noqa: PLC0415
+    from aeorsync.remote.ca_bootstrap import fetch_trusted_ca  # noqa: PLC0415
 
     try:
         text = asyncio.run(fetch_trusted_ca(node.url, node.cluster_ca))

@@ -30,7 +30,7 @@ from aeorsync.errors import (
     UnavailableError,
     UntrustedError,
 )
-from aeorsync.remote.authorities import (
+from aeorsync.remote.ca_bootstrap import (
     fetch_untrusted_ca,
     is_signed_by,
     is_trusted,

@@ -369,7 +369,7 @@ def _join_cluster(
         lines, found = details.get("lines"), details.get("fingerprint")
         if isinstance(found, str) and fingerprint is None and sys.stdin.isatty():
             # Imported here: it loads what makes connections.
-            from aeorsync.remote.authorities import trust_prompt  # noqa: PLC0415
+            from aeorsync.remote.ca_bootstrap import trust_prompt  # noqa: PLC0415
 
             confirm(trust_prompt(address, found), is_agreed=False)
             return _join_cluster(node, address, key, found, is_merging=is_merging)

@@ -35,7 +35,7 @@ from aeorsync.errors import (
     UnavailableError,
     UntrustedError,
 )
-from aeorsync.remote.authorities import is_signed_by
+from aeorsync.remote.ca_bootstrap import is_signed_by
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
