@@ -182,7 +182,7 @@ def test_exposed_signing_key_is_reported_until_it_is_purged(node: NodeProcess, r
     node.restart()
     wait_until(lambda: exposed(node) == [key])
     assert health(node) == "degraded"
-    assert "a key of this cluster lies among its files" in node.log
+    assert "a key of this cluster is exposed in a stored file" in node.log
     status = run("status").stdout.decode()
     assert "Anyone who can read it can read and change everything:" in status
     assert "aeorsync purge /notes/data" in status
