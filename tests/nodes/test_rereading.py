@@ -53,7 +53,7 @@ def test_settings_reload_without_rejecting_any_request(tmp_path: Path) -> None:
         assert refused == []
         config.write_text("[server]\nport = 'many'\n")
         node.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: "settings not taken" in node.log)
+        wait_until(lambda: "new settings rejected" in node.log)
         assert allowed(node) == ORIGIN
 
         # These settings parse, but a node cannot run with them.
