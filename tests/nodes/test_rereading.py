@@ -61,7 +61,7 @@ def test_settings_reload_without_rejecting_any_request(tmp_path: Path) -> None:
         config.write_text(f'[auth]\nmode = "file://{tmp_path}/identity"\n')
         node.process.send_signal(signal.SIGHUP)
         wait_until(lambda: node.log.count('"event": "ready"') == 3)
-        assert "goes on as before" in node.log
+        assert "continuing with the previous ones" in node.log
         assert allowed(node) == ORIGIN
         node.put("/a")
         assert node.stop() == 0
