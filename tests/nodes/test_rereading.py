@@ -107,7 +107,7 @@ def test_reload_without_changes_keeps_connections_open(tmp_path: Path) -> None:
         client.stream("GET", "/system/events") as events,
     ):
         node.process.send_signal(signal.SIGHUP)
-        wait_until(lambda: "settings read again" in node.log)
+        wait_until(lambda: "settings reloaded" in node.log)
         client.put("/files/a", content=b"a").raise_for_status()
         assert any("entries_created" in line for line in events.iter_lines())
 
