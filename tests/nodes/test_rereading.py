@@ -181,7 +181,7 @@ def test_renewed_certificate_is_served_without_rejecting_any_connection(
             for file, content in zip(files, pairs[count % 2], strict=True):
                 file.write_bytes(content)
             node.process.send_signal(signal.SIGHUP)
-            wait_until(lambda count=count: node.log.count("settings read again") >= count)
+            wait_until(lambda count=count: node.log.count("settings reloaded") >= count)
         done.set()
         for caller in callers:
             caller.join()
