@@ -119,7 +119,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
 ) -> None:
     with NodeProcess(tmp_path / "a", *AUTO) as a:
         joining = (*AUTO, *a.joining)
-        for wrong, words in ((), "give it: --fingerprint"), (("--fingerprint", "0" * 64), "not 0"):
+        for wrong, words in ((), "pass it: --fingerprint"), (("--fingerprint", "0" * 64), "not 0"):
             assert words in refused_start(Exit.TLS, tmp_path / "b", *joining, *wrong)
             assert not (tmp_path / "b").exists()
         with NodeProcess(tmp_path / "b", *joining, "--fingerprint", a.fingerprint or "") as b:
