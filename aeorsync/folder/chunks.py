@@ -127,7 +127,7 @@ class ChunkSources:
 def find_delta_bases(
     download: Download, on_disk: Collection[bytes]
 ) -> dict[bytes, tuple[bytes, ...]]:
-    """Return the delta bases of a file's new chunks: old chunks here that are probably similar."""
+    """Return the delta bases of a file's new chunks: local chunks that are probably similar."""
     if (
         download.synced is None
         or not download.synced.chunks

@@ -280,7 +280,7 @@ class _CopyUpdater:
         return fingerprint
 
     async def _write(self, loser: LosingVersion) -> str | None:
-        """Write the copy of a version, and return its path; None when that failed."""
+        """Write the conflict copy of a version. Return its path, or None on failure."""
         taken = await bridge.run(self._used_names)
         if taken is None:
             return None

@@ -108,7 +108,7 @@ class PassStats(msgspec.Struct):
 
 
 class ProgressCount(msgspec.Struct):
-    """Counts what a phase has done, and reports it."""
+    """Counts the files and bytes that a phase has processed, and reports the progress."""
 
     phase: Phase
     report: Report
@@ -156,7 +156,7 @@ class PassContext(msgspec.Struct):
 
     @property
     def request_sizer(self) -> RequestSizer:
-        """How many bytes one request carries."""
+        """The estimator that chooses how many bytes one request carries."""
         return self.traffic.request_sizer
 
     def for_background_transfer(self) -> "PassContext":
@@ -173,7 +173,7 @@ class PassContext(msgspec.Struct):
         )
 
     def keeps_changing(self, path: str) -> bool:
-        """Whether a path has been changing all the time for some seconds."""
+        """Whether a path has changed during `MAX_TRIES` consecutive passes."""
         return self.tries.get(path, 0) >= MAX_TRIES
 
     def report_problem(self, path: str, reason: ProblemReason, message: str) -> None:

@@ -115,12 +115,12 @@ class FolderSync:
         clock: WallClock | None = None,
         private_folders: PrivateFolders | None = None,
     ) -> None:
-        """Prepare; nothing is opened yet.
+        """Store the settings without opening anything.
 
-        The folder ``root`` must exist; the ``ledger`` is a file outside of it, and is created. The
-        caller closes the ``client``. If the path on the server is a ``private`` folder, or in one,
-        all calls go through that. ``private_folders`` recognizes private folders on disk; by
-        default only their markers count.
+        The folder ``root`` must exist. The ``ledger`` is a file outside the folder, and is created
+        if necessary. The caller closes the ``client``. If the remote path is a ``private`` folder
+        or is inside one, all requests go through that object. ``private_folders`` recognizes
+        private folders on disk. By default only their markers count.
         """
         self.root = root
         self.client: Server = client if private is None else private
@@ -147,7 +147,7 @@ class FolderSync:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Close both; an interrupted transfer is resumed the next time."""
+        """Close the folder and its ledger. The next run resumes interrupted transfers."""
         if self._pair is not None:
             await self._pair.traffic.close()
         await bridge.run_shielded(self._close)
@@ -264,7 +264,7 @@ class FolderSync:
 
             def report(event: Event) -> None:
                 metered(event)
-                # A long pass ends a failure with its first file, not only when it is complete.
+                # A long pass counts as a recovery as soon as it transfers its first file.
                 if isinstance(event, PassEnded | Uploaded | Downloaded):
                     retry.succeeded()
 
@@ -298,7 +298,7 @@ class FolderSync:
         run = _Run(self._clock.monotonic(), triggers.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._pass(scan_scope, report, run)
-        # Before the end is reported, so that no report says that nothing is left.
+        # Schedule first, so that the end of the pass is not reported as "no work left".
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
         triggers.pass_ended(remaining, self._opened.tries, _now(), is_much=is_much)
         outcome = await self._end(run, report)
@@ -368,7 +368,7 @@ class FolderSync:
         pair, ledger = self._opened, self._opened.ledger
         if pair.waiting:
             pair.waiting &= ledger.pending_paths()
-            # Such a folder stays only for ignored files, so nothing is left to be applied.
+            # These directories hold only ignored files, so nothing is left to apply.
             pair.waiting -= {
                 one.path for one in outcome.problems if one.why is ProblemReason.NOT_EMPTY
             }

@@ -178,7 +178,7 @@ class SyncPass:
         deleted_directories.plan_local(self._pair.root, self._ledger, selection, plan)
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
-        """Have folders scanned whose status depends on contents that this pass has not seen."""
+        """Schedule a scan of directories whose status depends on unscanned contents."""
         scanned, stats = self._scan_scope.paths, self._context.stats
         if scanned is None:
             return

@@ -280,7 +280,7 @@ class TransferManager:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no large file is under way."""
+        """Whether no large file is being transferred."""
         return not (self.uploads or self.downloads)
 
     @contextmanager

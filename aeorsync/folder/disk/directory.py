@@ -50,7 +50,7 @@ _USER_ATTRIBUTES: Final = "user."
 
 
 class ChangedError(StaleError):
-    """The entry is not as expected; it stays as the user left it."""
+    """The entry is not as expected, so it was left unchanged."""
 
 
 class ReplacedError(ChangedError):
@@ -175,10 +175,11 @@ class StagedFile(msgspec.Struct):
         closed: int = 0,
         opened: int = 0,
     ) -> None:
-        """Set times and mode of the open file; `sync` makes them durable.
+        """Set the times and the mode of the open file. `sync` makes them durable.
 
-        ``like`` is who may use the file that it replaces; None for a new file. ``closed`` says
-        which users may not read it (`core.modes`), ``opened`` which ones may from now on.
+        ``inherited`` is the metadata of the file that is replaced, or None for a new file.
+        ``closed`` are the permission bits to remove (`core.modes`), and ``opened`` are the bits to
+        grant.
         """
         if like is not None:
             like.apply_to(self.handle)
@@ -195,7 +196,7 @@ class StagedFile(msgspec.Struct):
         durable.sync_whole(self.handle)
 
     def close(self) -> None:
-        """Close the file; delete it if it was not placed."""
+        """Close the file, and delete it unless it was installed."""
         if self.handle >= 0:
             os.close(self.handle)
             self.handle = -1
@@ -207,7 +208,7 @@ class StagedFile(msgspec.Struct):
 
 
 class Directory:
-    """A folder that its creator holds open; for one thread at a time."""
+    """An open directory, which its creator closes. For one thread at a time."""
 
     def __init__(self, settings: RootSettings, handle: int, path: str) -> None:
         """Take an open folder, which the caller closes, and its path below the root."""
@@ -216,7 +217,7 @@ class Directory:
         self.path = path
 
     def stat(self, name: str) -> os.stat_result | None:
-        """Return what the system says of an entry; None when it does not exist."""
+        """Return the `stat` result of an entry, or None if it does not exist."""
         try:
             return os.stat(name, dir_fd=self.handle, follow_symlinks=False)
         except FileNotFoundError:
@@ -282,7 +283,7 @@ class Directory:
             if self.fingerprint(name) != local.FOLDER:
                 self._raise_changed(name)
         except FileNotFoundError:
-            # Some disks say so when they cannot hold a name.
+            # Some file systems report an invalid name this way.
             raise names.invalid_name_error(name) from None
         else:
             self._undo_if_truncated(name, os.rmdir)
@@ -302,7 +303,7 @@ class Directory:
         return True
 
     def _remove_copied(self, name: str) -> bool:
-        """Remove a folder that holds nothing but the id of a synced folder it is a copy of."""
+        """Remove a directory whose only entry is the ID file of a copied synced folder."""
         with Handle(os.open(name, OPEN_FOLDER, dir_fd=self.handle)) as handle:
             if any(entry.name != temp_names.ID_FILE for entry in entries(handle)):
                 return False
@@ -310,7 +311,7 @@ class Directory:
         return self.remove_folder(name)
 
     def stage(self) -> StagedFile:
-        """Create an empty file under a temporary name; until it is placed, it is for us alone."""
+        """Create an empty file under a temporary name, accessible only to its owner."""
         name = temp_names.staged_name(self.settings.tag)
         handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
         return StagedFile(
@@ -318,7 +319,7 @@ class Directory:
         )
 
     def reopen_staged(self, name: str) -> StagedFile | None:
-        """Open a file that an earlier run staged; None when it is gone, or not only ours."""
+        """Open a file that an earlier run staged. Return None if it is gone or hard-linked."""
         found = temp_names.parse(name)
         if found is None or (found.tag, found.role) != (self.settings.tag, "s"):
             return None
@@ -402,11 +403,12 @@ class Directory:
         opened: int = 0,
         syncs: bool = True,
     ) -> Fingerprint:
-        """Set the times and the executable bit of a file whose content stays.
+        """Set the times and the mode of a file without changing its content.
 
-        It is ``closed`` or ``opened`` to further users (`core.modes`). With ``syncs`` this is
-        durable on return; else the caller syncs it before it records anything. A file with other
-        names, maybe in a backup, stays as it is under these: here a copy takes its place.
+        ``closed`` are the permission bits to remove, and ``opened`` are the bits to grant
+        (`core.modes`). With ``should_fsync`` the change is durable on return. Otherwise the caller
+        syncs it before recording anything. A file with other hard links, such as those of a
+        backup, is replaced by a copy, so that the other links keep their metadata.
         """
         with self.open(name) as handle:
             found = os.fstat(handle)
@@ -489,7 +491,7 @@ class Directory:
     def _put_over(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
         self._require_unchanged(name, expected)
         self.require_exact(name, in_any_form=True)
-        # A crash from here on may leave the user's file under this name, whose inode tells so.
+        # A crash from here on may leave the user's file under this name. Its inode identifies it.
         armed = temp_names.exchange_name(self.settings.tag, staged.inode)
         rename.replace(self.handle, staged.name, self.handle, armed)
         staged.name = armed
@@ -546,7 +548,7 @@ class Directory:
         try:
             handle = open_to_read(name, self.handle)
         except PermissionError:
-            # It may not be read, but it looks as it did when we wrote it.
+            # The file is unreadable, but its fingerprint is unchanged.
             return True
         except OSError:
             return False  # as while a file server holds a lease for a program that has it open

@@ -29,7 +29,7 @@ _TOP_BITS: Final = 15
 
 
 def read_ids(root: SafeRoot, paths: Iterable[str]) -> dict[str, int]:
-    """Return the ids of those paths that are directories on the disk, if it can tell them."""
+    """Return the IDs of the paths that are directories, if the disk can identify them."""
     with root.folder() as top:
         prefix = _id_prefix(root, top.handle) << _OWN_BITS
         hashes = ((path, _hash_directory_identity(root, top.handle, path)) for path in paths)
@@ -51,7 +51,7 @@ def with_ids(
 ) -> Iterable[tuple[str, SyncedState]]:
     """Return the rows to record for new synced states, adding each directory's ID.
 
-    A stored ID is kept. If the directory was replaced, the server has yet to be told.
+    A stored ID is kept. If the directory was replaced, that has yet to be reported to the server.
     """
     rows = {path: one for path, one in states.items() if one is not None}
     directories = [path for path, one in rows.items() if one.kind is Kind.DIRECTORY]
@@ -91,7 +91,7 @@ def _id_prefix(root: SafeRoot, top: int) -> int:
 
 
 def _hash_directory_identity(root: SafeRoot, top: int, path: str) -> int:
-    """Return a hash of what tells a directory from others; 0 if nothing does, or it is none."""
+    """Return a hash of a directory's inode and birth time, or 0 if that is not possible."""
     try:
         found = os.stat(path, dir_fd=top, follow_symlinks=False)
     except OSError:

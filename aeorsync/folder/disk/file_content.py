@@ -191,10 +191,10 @@ def _read_ranges(
 
 
 def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
-    """Return the permission bits of files and folders, without what is gone. Blocking.
+    """Return the permission bits of the paths that still exist. Blocking.
 
-    None where the disk has no permissions (FAT, exFAT, NTFS, SMB): it shows every file as
-    executable. An upload from there says nothing of them, so the server keeps those it has.
+    Returns None if the disk has no permissions (FAT, exFAT, NTFS, SMB) and shows every file as
+    executable. An upload from such a disk sends no permissions, so the server keeps those it has.
     """
     if not root.has_modes:
         return None

@@ -51,11 +51,11 @@ _HEX: Final = frozenset("0123456789abcdef")
 
 
 class RootId(msgspec.Struct, frozen=True):
-    """Which folder of which file system it is.
+    """The identity of a synced folder: its inode, its file system and its assigned ID.
 
     Attributes:
-        system: Id of the file system; 0 when it has none.
-        mark: The id that aeorsync gave the folder; empty for none.
+        filesystem_id: ID of the file system, or 0 if it has none.
+        folder_id: The ID that aeorsync assigned to the folder. Empty if there is none.
     """
 
     inode: int
@@ -64,7 +64,7 @@ class RootId(msgspec.Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str, mark: str = "") -> "RootId":
-        """Read what `str` wrote, which does not contain the mark."""
+        """Parse the output of `str`, which does not contain the folder ID."""
         inode, _, system = text.partition(":")
         return cls(int(inode), int(system), mark)
 
@@ -99,9 +99,10 @@ def read(folder: int) -> str:
 
 
 def is_replaced(folder: int, mark: str) -> bool:
-    """Whether an open folder that had the id ``mark`` counts as another one now; see the top.
+    """Whether an open folder that had the ID ``folder_id`` now counts as another folder.
 
-    An id that cannot be read at the moment, as with too many open files, proves nothing.
+    See the table in the module docstring. An ID that is temporarily unreadable, for example
+    because too many files are open, proves nothing.
     """
     found = read(folder) if mark else ""
     if found or not mark:
@@ -122,8 +123,9 @@ def stored_id(ledger: Ledger) -> RootId | None:
 def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
     """Whether the folder ``now`` is the one that a ledger knows by the path ``before``.
 
-    It was renamed or moved, or a symlink or a bind mount leads to it. A copy has another inode.
-    That of a whole disk has the same one; then the original may still be at its path.
+    That is the case if the folder was renamed or moved, or if a symlink or bind mount leads to it.
+    A copy of the folder has another inode. A copy of a whole disk has the same inode, but the
+    original may then still be at its path.
     """
     with suppress(AeorError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
@@ -134,7 +136,7 @@ def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
 
 
 def is_there(ledger: Path, path: Path) -> bool:
-    """Whether the folder that a ledger is about is at a path now."""
+    """Whether a ledger's folder is currently at the given path."""
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
         with Handle(os.open(path, _OPEN)) as handle:
@@ -160,7 +162,7 @@ def store_id(ledger: Ledger, found: RootId) -> None:
 def assign_id(top: Directory, mark: str) -> str:
     """Durably write an ID into a folder, before a ledger records it.
 
-    ``mark`` is the folder's previous ID, or empty to create a new one.
+    ``folder_id`` is the folder's previous ID, or empty to create a new one.
 
     Returns:
         The ID that the folder has now, or an empty string if the disk cannot store one.
@@ -182,7 +184,7 @@ def read_attribute(folder: int, name: str) -> str:
 
 
 def read_file(folder: int, name: str, max_bytes: int) -> str:
-    """Return how a file of `write_file` begins; empty for none."""
+    """Return the start of a file written by `write_file`, or "" if it is missing."""
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     with suppress(OSError), Handle(os.open(name, flags, dir_fd=folder)) as handle:
         return os.read(handle, max_bytes).decode("ascii", "replace")
@@ -190,7 +192,7 @@ def read_file(folder: int, name: str, max_bytes: int) -> str:
 
 
 def write_attribute(top: Directory, name: str, text: str) -> bool:
-    """Give a folder an extended attribute; return False where a file has to do instead."""
+    """Set an extended attribute of a folder. Return False if a file must be used instead."""
     if mounts.is_linux(mounts.kind(top.handle)):
         with suppress(OSError, AttributeError):
             os.setxattr(top.handle, name, text.encode())
@@ -199,7 +201,7 @@ def write_attribute(top: Directory, name: str, text: str) -> bool:
 
 
 def write_file(top: Directory, name: str, text: str, put: Callable[..., object]) -> None:
-    """Write a file that all users of the folder may read; ``put`` is a call of `rename`."""
+    """Write a world-readable file. ``move_into_place`` is a function of `rename`."""
     with closing(top.stage()) as staged:
         staged.write(text.encode())
         with suppress(OSError):  # we own the file, so this disk has no modes

@@ -36,12 +36,12 @@ _NAMELESS: Final = "left by aeorsync"
 def clean_temp_files(
     root: SafeRoot, ledger: Ledger, found: Iterable[str], clock: WallClock
 ) -> list[Problem]:
-    """Clean up the temporary files of earlier runs; no download of this run may be under way.
+    """Clean up the temporary files of earlier runs. No download of this run may be active.
 
-    ``found`` are those that a scan met (`Scan.temps`).
+    ``found`` are the temporary files that a scan found (`Scan.temp_files`).
 
     Returns:
-        Files of the user that have another name now.
+        A problem for each of the user's files that was restored under a different name.
     """
     problems: list[Problem] = []
     kept = {local.join(local.parent(part.path), part.temp) for part in ledger.parts()}
@@ -81,7 +81,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> P
     if seen is None:
         return None
     if temp.role == "s" or (temp.role == "x" and temp.inode == seen.inode):
-        with suppress(OSError):  # it only takes room; a file of the user would seem deleted
+        with suppress(OSError):  # it only wastes space, whereas a user's file would seem deleted
             os.unlink(name, dir_fd=folder.handle)
         return None
     was = next((row for row in ledger.rows(folder.path) if row[5] == seen.inode), None)

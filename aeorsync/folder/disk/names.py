@@ -41,7 +41,7 @@ _ENCODINGS: Final = (
     *(f"cp{page}" for page in (437, 737, 775, 850, 852, 855, 857, 860, 862, 863, 864, 865, 866)),
     *(f"cp{page}" for page in (869, 874, 932, 949, 950, *range(1250, 1259))),
 )
-"""Those that Linux can mount FAT, NTFS and SMB disks with, and those of old systems."""
+"""The encodings with which Linux can mount FAT, NTFS and SMB disks, and legacy ones."""
 
 
 def is_text(name: str) -> bool:
@@ -54,9 +54,9 @@ def is_text(name: str) -> bool:
 
 
 def path_error(path: str) -> str | None:
-    """Return what is wrong with a path, as a sentence for the user; None when nothing is.
+    """Return a sentence for the user that says why a path is invalid, or None if it is valid.
 
-    The path is relative to the folder; a name that is not UTF-8 has lone surrogates in it.
+    The path is relative to the folder. A name that is not UTF-8 contains lone surrogates.
     """
     if temp_names.is_temp(path.rpartition("/")[2]):
         return "The name is reserved for temporary files."
@@ -71,7 +71,7 @@ def path_error(path: str) -> str | None:
 
 
 def link_target_error(target: str) -> str | None:
-    """Return what is wrong with the target of a symlink; None when nothing is."""
+    """Return why a symlink target is invalid, or None if it is valid."""
     if not is_text(target):
         return "The target of the link is not UTF-8."
     if not 0 < len(target.encode()) <= MAX_TARGET:
@@ -105,7 +105,7 @@ def require_utf8() -> None:
 
 
 def spelling_variants(name: str) -> set[str]:
-    """Return other spellings that some disks take for the same name."""
+    """Return other spellings that some file systems treat as the same name."""
     spellings = {name.swapcase(), name.lower(), name.upper(), name.rstrip(_CUT)}
     spellings |= {unicodedata.normalize(form, name) for form in ("NFC", "NFD")}
     return {one for one in spellings if 0 < len(one.encode()) <= MAX_NAME} - {name}
@@ -128,7 +128,7 @@ def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
 
 
 def is_respelled(folder: int, name: str) -> bool:
-    """Whether an entry that answers to a name is listed under another spelling of it."""
+    """Whether a name resolves to an entry that is listed under another spelling."""
     if not any(_is_there(folder, one) for one in spelling_variants(name)):
         return False
     folded, asked = fold(name), _stat_summary(folder, name)
@@ -145,9 +145,9 @@ def respell(folder: int, name: str, wanted: str) -> bool:
 
 
 def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[str, str]:
-    """Return how entries are called that the disk lists in another Unicode form than was given.
+    """Return the original names of entries that the disk lists in another Unicode form.
 
-    ``listed`` are the names as the disk lists them, ``known`` those that were given.
+    ``listed`` are the names as the disk lists them. ``known`` are the original names.
     """
     names, given = set(listed), dict[str, str]()
     forms = {_to_nfc(name): name for name in known if not name.isascii()}
@@ -162,13 +162,13 @@ def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[s
 
 
 def in_encodings(name: str) -> set[str]:
-    """Return a name as other encodings than UTF-8 spell it, the way that Python reads it then."""
+    """Return the spellings of a name in encodings other than UTF-8, as Python reads them."""
     composed = _to_nfc(name)
     return {os.fsdecode(composed.encode(one, "replace")) for one in _ENCODINGS} - {name}
 
 
 def oddly_spelled(folder: int) -> frozenset[str]:
-    """Return the names in a folder that may be such spellings."""
+    """Return the names in a directory that may be in an encoding other than UTF-8."""
     names = [entry.name for entry in entries(folder)]
     return frozenset(name for name in names if "?" in name or not is_text(name))
 
@@ -185,7 +185,7 @@ def invalid_name_error(name: str) -> OSError:
 
 
 def fold(name: str) -> str:
-    """Return what all spellings of a name have in common."""
+    """Return the form of a name that ignores case, Unicode form and trailing dots."""
     return _to_nfc(name).casefold().rstrip(_CUT)
 
 

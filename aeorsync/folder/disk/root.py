@@ -187,11 +187,11 @@ class SafeRoot:
 
     @contextmanager
     def folder(self, path: str = "") -> Iterator[Directory]:
-        """Hold a folder open for the block.
+        """Hold a directory open during the block.
 
         Raises:
-            LostError: It does not exist, or something on the way is not a folder.
-            DiskError: The disk refused.
+            ParentGoneError: It does not exist, or one of its ancestors is not a directory.
+            DiskError: The file system reported an error.
         """
         with disk_errors(path):
             handle = self.walk(path)
@@ -230,7 +230,7 @@ class SafeRoot:
 
     def _leads_to(self, path: str, folder: os.stat_result) -> bool:
         """Whether a path leads to an open folder, through no other mount than that of the root."""
-        # Asked for each file that is placed, so the kernel walks the path where it can.
+        # This runs for each installed file, so let the kernel resolve the path if it can.
         quick = beneath.open_folder(self._handle, path)
         try:
             handle = self.walk(path) if quick is None else Handle(quick)
@@ -284,7 +284,7 @@ class SafeRoot:
         return None
 
     def leads_out(self, path: str) -> bool:
-        """Whether a symlink leads out of the folder, be there something or not."""
+        """Whether a symlink points outside the folder, even if its target does not exist."""
         top = os.path.realpath(self.path)
         return not Path(os.path.realpath(f"{top}/{path}")).is_relative_to(top)
 
@@ -296,12 +296,12 @@ class SafeRoot:
 
 
 class disk_errors:  # noqa: N801 - used like a function, several times a file
-    """Turns an `OSError` in the block into an error of this module, about the given path.
+    """Converts an `OSError` in the block into an error of this module, about the given path.
 
     Raises:
-        LostError: A folder on the way is gone, or is no folder any more.
-        DiskError: The disk refused.
-        BadNameError: The disk cannot hold the name.
+        ParentGoneError: An ancestor is missing or is no longer a directory.
+        DiskError: The file system reported an error.
+        BadNameError: The file system cannot store the name.
     """
 
     __slots__ = ("_path",)
@@ -370,9 +370,9 @@ class DiskClock:
         return self._clock.monotonic()
 
     def now_ns(self) -> int:
-        """Return nanoseconds since the Unix epoch, as the disk has it. Blocking.
+        """Return the disk's time in nanoseconds since the Unix epoch. Blocking.
 
-        Rather too few than too many, so that no change seems older than it is.
+        The result errs on the early side, so that no change seems older than it is.
         """
         now = self._clock.now_ns()
         if self._root.is_shared and (

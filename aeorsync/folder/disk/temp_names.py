@@ -27,11 +27,11 @@ _ROLE: Final = len(PREFIX) + 9
 
 
 class TempName(NamedTuple):
-    """What the name of a temporary file says.
+    """The parts of a temporary file's name.
 
     Attributes:
-        role: ``s``, ``x`` or ``d``.
-        inode: Inode of the staged file; only for ``x``.
+        role: ``s`` (staged), ``x`` (about to be exchanged) or ``d`` (displaced).
+        inode: Inode of the staged file. Only set for ``x``.
     """
 
     tag: str
@@ -50,7 +50,7 @@ def is_temp(name: str) -> bool:
 
 
 def parse(name: str) -> TempName | None:
-    """Return what a name says; None when it is not exactly of one of these forms."""
+    """Return the parts of a temporary name, or None if it has none of these forms."""
     found = _FORM.match(name)
     if found is None:
         return None
