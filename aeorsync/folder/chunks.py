@@ -74,7 +74,7 @@ class DamagedError(CorruptError):
 
 def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
     """Return the file data in a fetched chunk. Raise `DamagedError` if it is corrupt."""
-    text = "the server sent a chunk that does not match its name"
+    text = "the server sent a chunk that does not match its ID"
     try:
         plain = chunk.stored if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)
     except CorruptError as error:

@@ -460,7 +460,7 @@ async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
         winner = None  # the visible version is gone, and this one is visible now
     modes = await bridge.run(modes_of, context.root, [found.path])
     if modes is not None and found.path not in modes:
-        raise StaleError("it is gone")
+        raise StaleError("it no longer exists")
     mode = None if modes is None else modes[found.path]
     files = [commit_file(path, upload.with_mode(mode, winner), mode)]
     links = []

@@ -342,7 +342,7 @@ class Directory:
             os.symlink(target, name, dir_fd=self.handle)
         except OSError as error:
             if error.errno in _NO_LINKS:
-                raise OSError(error.errno, "it has no symbolic links", name) from error
+                raise OSError(error.errno, "it does not support symbolic links", name) from error
             raise
         # Some file systems would set the times of the symlink's target (sshfs).
         if mounts.is_linux(mounts.kind(self.handle)):
@@ -573,8 +573,8 @@ class Directory:
         if names.is_misnamed(self.handle, name, in_any_form=in_any_form):
             shown = local.printable(local.join(self.path, name))
             raise NameTakenError(
-                f"{shown} cannot be written: this disk takes it for the name of something else"
-                " that is there, which is kept; rename one of them"
+                f"{shown} cannot be written: this disk treats its name as that of another "
+                "entry, which was kept; rename one of them"
             )
 
     def _require_unchanged(self, name: str, expected: Fingerprint) -> None:

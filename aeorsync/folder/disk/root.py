@@ -95,7 +95,8 @@ class SafeRoot:
             text = f"the folder {path} cannot be opened ({error.strerror}); nothing was changed"
             if error.errno == errno.ENOENT:
                 text += (
-                    ". If it was renamed or moved, sync it under its new name: it goes on there"
+                    ". If it was renamed or moved, sync it under its new name: syncing "
+                    "continues there"
                 )
             raise RootGoneError(text) from error
         found = os.fstat(self._handle)
