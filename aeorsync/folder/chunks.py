@@ -107,19 +107,19 @@ class ChunkSources:
         chunk = self._fetched.get(wanted)
         if chunk is not None:
             return unpack(chunk, self._chunking)
-        where = self._on_disk.get(wanted)
-        return None if where is None else self._read(where)
+        location = self._on_disk.get(wanted)
+        return None if location is None else self._read(location)
 
-    def _read(self, where: ChunkLocation) -> bytes | None:
+    def _read(self, location: ChunkLocation) -> bytes | None:
         try:
-            handle = self._open.get(where.path)
+            handle = self._open.get(location.path)
             if handle is None:
                 if self._open:
                     # Files are read one after the other: keep only one open.
                     os.close(self._open.popitem()[1])
-                handle = self._held.folder_of(where.path).open(name(where.path))
-                self._open[where.path] = handle
-            return read_range(handle, where.chunk_range, self._chunking)[0]
+                handle = self._held.folder_of(location.path).open(name(location.path))
+                self._open[location.path] = handle
+            return read_range(handle, location.chunk_range, self._chunking)[0]
         except (AeorError, OSError):
             return None
 
@@ -137,12 +137,12 @@ def find_delta_bases(
     old = [(chunk.id, chunk.size) for chunk in chunk_ranges(download.synced.chunks)]
     sizes = dict(old)
     names = split_chunk_ids(download.remote.chunks)
-    fresh = [name for name in names if name not in sizes]
-    if not fresh:
+    new_ids = [name for name in names if name not in sizes]
+    if not new_ids:
         return {}
     rest = download.remote.size - sum(sizes.get(name, 0) for name in names)
-    each = max(1, rest // len(fresh))
-    found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(fresh))
+    each = max(1, rest // len(new_ids))
+    found = find_replaced(old, [(name, sizes.get(name, each)) for name in names], set(new_ids))
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 
 
@@ -170,9 +170,9 @@ async def fetch_chunks(
     context.stats.bytes_received += size
     chunks = [one for one in received if isinstance(one, Chunk)]
     if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
-        made = await bridge.run(_apply_deltas, context.root, deltas, known, on_disk)
-        chunks += made + await fetch_chunks(
-            context, {one.id for one in deltas} - {one.id for one in made}
+        rebuilt = await bridge.run(_apply_deltas, context.root, deltas, known, on_disk)
+        chunks += rebuilt + await fetch_chunks(
+            context, {one.id for one in deltas} - {one.id for one in rebuilt}
         )
     return chunks
 
@@ -180,19 +180,19 @@ async def fetch_chunks(
 def _apply_deltas(
     root: SafeRoot,
     deltas: Sequence[Delta],
-    named: Mapping[bytes, Sequence[bytes]],
+    requested_bases: Mapping[bytes, Sequence[bytes]],
     on_disk: ChunkLocations,
 ) -> list[Chunk]:
     """Rebuild chunks from deltas, omitting those that do not match their IDs."""
-    made: list[Chunk] = []
+    rebuilt: list[Chunk] = []
     with ChunkSources(root, (), on_disk) as sources:
         for delta in deltas:
-            parts = [sources.get(base) for base in delta.bases if base in named[delta.id]]
+            parts = [sources.get(base) for base in delta.bases if base in requested_bases[delta.id]]
             base = b"".join(part for part in parts if part is not None)
             try:
                 plain = apply_delta(delta.stored, base, delta.size)
             except CorruptError:
                 continue
             if chunk_id(plain) == delta.id:
-                made.append(Chunk(delta.id, Codec.RAW, len(plain), plain))
-    return made
+                rebuilt.append(Chunk(delta.id, Codec.RAW, len(plain), plain))
+    return rebuilt
