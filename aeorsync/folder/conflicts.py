@@ -76,7 +76,7 @@ _REFUSALS: Final = (
 async def update_conflict_copies(
     context: PassContext,
     writer: LocalWriter,
-    shown: Mapping[str, RemoteState | None],
+    remote_states: Mapping[str, RemoteState | None],
     *,
     pushes: bool,
 ) -> None:
@@ -84,7 +84,7 @@ async def update_conflict_copies(
 
     With ``pushes``, conflicts whose versions all have the same content are resolved instead.
     """
-    for path, remote_state in shown.items():
+    for path, remote_state in remote_states.items():
         synced = await bridge.run(context.ledger.synced_state, path)
         version = None if synced is None else synced.version
         if (
@@ -226,21 +226,21 @@ class _CopyUpdater:
             for loser in filter(_needs_copy, self._losers)
         ]
         is_done = await bridge.run(self._delete_obsolete_copies, obsolete) and all(names)
-        was_noted = await bridge.run(self._record_conflict, is_done=is_done)
+        was_conflicted = await bridge.run(self._record_conflict, is_done=is_done)
         if self._losers:
             self._context.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
-        elif was_noted:
+        elif was_conflicted:
             self._context.report(Settled(self._path))
 
     def _record_conflict(self, *, is_done: bool) -> bool:
         """Record whether the path is in conflict. Return whether it was in conflict before."""
         conflicts = self._context.ledger.journal.conflicts
-        was_noted = self._path in conflicts
+        was_conflicted = self._path in conflicts
         deletions = sum(loser.deleted for loser in self._losers)
         conflicts.update({self._path: deletions if self._losers else None})
         if is_done:
             self._context.ledger.clear_pending([self._path])
-        return was_noted
+        return was_conflicted
 
     def _reuse_existing_copy(
         self, loser: LosingVersion, obsolete: dict[str, ConflictCopy]
@@ -298,10 +298,10 @@ class _CopyUpdater:
             closed=loser.closed,
         )
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
-        announced = loser.to_conflict_copy(self._path, UNKNOWN_FINGERPRINT)
-        await bridge.run(self._context.ledger.add_copy, path, announced)
-        if (placed := await self._place(Download(path, shown, None, None))) is not None:
-            copy = loser.to_conflict_copy(self._path, placed.fingerprint)
+        provisional = loser.to_conflict_copy(self._path, UNKNOWN_FINGERPRINT)
+        await bridge.run(self._context.ledger.add_copy, path, provisional)
+        if (installed := await self._place(Download(path, shown, None, None))) is not None:
+            copy = loser.to_conflict_copy(self._path, installed.fingerprint)
             await bridge.run(self._context.ledger.add_copy, path, copy)
             return path
         await bridge.run(self._context.ledger.drop_copy, path)
