@@ -224,8 +224,8 @@ class PassContext(msgspec.Struct):
         )
         # If a power failure undoes this, the next pass queries the result of the commit.
         with self.ledger.transaction(durable=False):
-            made = self._expected_changes(sent, reply, states) if cursor is None else {}
-            journal.made.update({path: made.get(path) for path in states})
+            expected = self._expected_changes(sent, reply, states) if cursor is None else {}
+            journal.made.update({path: expected.get(path) for path in states})
             self.record_scanned(states)
             journal.sent.remove([op])
             if cursor is not None:
@@ -239,21 +239,21 @@ class PassContext(msgspec.Struct):
     ) -> dict[str, ChangeKind]:
         """Return the changes of a commit that the server will report."""
         deleted = {self.scope.relative(one.path) for one in reply.deletes if one.version}
-        noted, made = self.ledger.journal.made, dict[str, ChangeKind]()
+        recorded, expected = self.ledger.journal.made, dict[str, ChangeKind]()
         for row in sent:
             now = states[row.path]
             if row.look is None or now is None:
                 # The server does not report a path that was created and deleted since the cursor.
-                if row.path in deleted and noted.get(row.path) is not ChangeKind.NEW:
-                    made[row.path] = ChangeKind.DELETED
+                if row.path in deleted and recorded.get(row.path) is not ChangeKind.NEW:
+                    expected[row.path] = ChangeKind.DELETED
             elif row.is_new:
-                made[row.path] = ChangeKind.NEW
+                expected[row.path] = ChangeKind.NEW
             else:
                 was = self.ledger.synced_state(row.path)
                 # The server does not report a version that it already had.
                 if now.version not in {"", was and was.version}:
-                    made[row.path] = ChangeKind.EDITED
-        return made
+                    expected[row.path] = ChangeKind.EDITED
+        return expected
 
     def record_synced(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record new synced states in one transaction. Blocking.
@@ -279,10 +279,10 @@ class PassContext(msgspec.Struct):
             if self.ledger.has_pending():
                 self.ledger.clear_pending(states.keys() - self.conflict_updates)
             gone = [path for path, synced in states.items() if synced is None]
-            were = [
+            deleted_states = [
                 (path, was) for path in gone if (was := self.ledger.synced_state(path)) is not None
             ]
-            self.ledger.journal.tombstones.add(were, self.began_ns)
+            self.ledger.journal.tombstones.add(deleted_states, self.began_ns)
             self.ledger.forget(gone)
             self.ledger.record(directory_ids.with_ids(self.root, self.ledger, states))
 
