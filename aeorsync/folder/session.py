@@ -202,12 +202,12 @@ class FolderSync:
             withheld = ledger.journal.withheld
             waiting = ledger.journal.waiting  # older releases do not record it
             return Status(
-                tuple(Conflicted(path, tuple(beside)) for path, beside in sorted(copies.items())),
+                tuple(Conflicted(path, tuple(copy_paths)) for path, copy_paths in sorted(copies.items())),
                 tuple(
                     Problem(
-                        at, ProblemReason.WITHHELD if at in withheld else ProblemReason(why), text
+                        at, ProblemReason.WITHHELD if at in withheld else ProblemReason(reason), text
                     )
-                    for at, why, text in ledger.journal.problems or []
+                    for at, reason, text in ledger.journal.problems or []
                 ),
                 ledger.count_pending() if waiting is None else waiting,
                 ledger.journal.last_full_pass_ms or 0,
@@ -217,41 +217,41 @@ class FolderSync:
 
     async def _run(self, scan_scope: ScanScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
-        traffic, run = self._opened.traffic, _Run(self._clock.monotonic())
+        transfers, run = self._opened.traffic, _Run(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
-        following: ScanScope | None = scan_scope
-        passes, settling = 0, dict[str, float]()
-        while following is not None:
-            remaining = await self._pass(following, report, run)
+        next_scope: ScanScope | None = scan_scope
+        passes, growing = 0, dict[str, float]()
+        while next_scope is not None:
+            remaining = await self._pass(next_scope, report, run)
             passes += 1
-            following = await self._follow_up_scope(scan_scope, remaining, passes)
-            if following is None and remaining.needs_full_pass and not self.options.dry_run:
+            next_scope = await self._follow_up_scope(scan_scope, remaining, passes)
+            if next_scope is None and remaining.needs_full_pass and not self.options.dry_run:
                 run.stats.problems.setdefault("", _UNFINISHED)
                 report(_UNFINISHED)
-            settling |= remaining.settling
-            if following is None and settling:
-                await asyncio.sleep(max(settling.values()))
-                following, passes = replace(scan_scope, paths=frozenset(settling), remote=True), 0
-                settling.clear()
-            if following is None and not (remaining.needs_full_pass or traffic.is_idle):
-                await traffic.wait_for_finished()
-                following, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
+            growing |= remaining.settling
+            if next_scope is None and growing:
+                await asyncio.sleep(max(growing.values()))
+                next_scope, passes = replace(scan_scope, paths=frozenset(growing), remote=True), 0
+                growing.clear()
+            if next_scope is None and not (remaining.needs_full_pass or transfers.is_idle):
+                await transfers.wait_for_finished()
+                next_scope, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
         return await self._end(run, report)
 
     async def _follow_up_scope(
         self, scan_scope: ScanScope, remaining: RemainingWork, passes: int
     ) -> ScanScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
-        tries, has_news = self._opened.tries, remaining.has_remote_changes
-        again = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
+        tries, has_remote_changes = self._opened.tries, remaining.has_remote_changes
+        retry_paths = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
         if self.options.dry_run:
             # A dry run reports everything in one pass. Only paths that changed get a second.
-            again, has_news = again if passes == 1 else frozenset(), False
-        if again and passes > 1:
+            retry_paths, has_remote_changes = retry_paths if passes == 1 else frozenset(), False
+        if retry_paths and passes > 1:
             await asyncio.sleep(_RETRY_DELAY_S * min(passes - 1, MAX_TRIES))
-        if again or ((remaining.needs_full_pass or has_news) and passes < MAX_TRIES):
+        if retry_paths or ((remaining.needs_full_pass or has_remote_changes) and passes < MAX_TRIES):
             return replace(
-                scan_scope, paths=None if remaining.needs_full_pass else again, remote=True
+                scan_scope, paths=None if remaining.needs_full_pass else retry_paths, remote=True
             )
         return None
 
@@ -306,8 +306,8 @@ class FolderSync:
 
     async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
-        traffic = self._opened.traffic
-        while (scan_scope := triggers.next(_now(), has_arrived=traffic.has_finished)) is None:
+        transfers = self._opened.traffic
+        while (scan_scope := triggers.next(_now(), has_arrived=transfers.has_finished)) is None:
             triggers.wakeup.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(triggers.next_at()):
@@ -447,7 +447,7 @@ class FolderSync:
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(self.root, tag, identity.stored_id(ledger), chunking)
         scope = RemoteScope.of(self.remote_path)
-        traffic = TransferManager(self._clock)
+        transfers = TransferManager(self._clock)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)
         return SyncPair(
@@ -457,7 +457,7 @@ class FolderSync:
             scope,
             self.options,
             clock,
-            traffic,
+            transfers,
             private=self._private,
             private_folders=self._private_folders,
         )
@@ -500,10 +500,10 @@ class _Run(msgspec.Struct):
     def fixed_paths(self, problem_paths: set[str]) -> list[str]:
         """Return the paths whose problems are gone, and update the set of problem paths."""
         absent = sorted(problem_paths - self.stats.problems.keys())
-        mended = list(filter(self.make_recheck_test(), absent)) if absent else []
-        problem_paths.difference_update(mended)
+        fixed = list(filter(self.make_recheck_test(), absent)) if absent else []
+        problem_paths.difference_update(fixed)
         problem_paths.update(self.stats.problems)
-        return mended
+        return fixed
 
 
 async def _wait_for_remote_change(triggers: PassTriggers) -> None:
