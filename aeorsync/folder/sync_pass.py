@@ -61,7 +61,7 @@ class SyncPass:
         scan_scope: ScanScope,
         report: Report,
         stats: PassStats,
-        urgency: Urgency,
+        urgent_changes: Urgency,
     ) -> None:
         self._pair = pair
         self._scan_scope = scan_scope
@@ -74,7 +74,7 @@ class SyncPass:
             0,  # set by the collect stage, since reading the clock may access the disk
             pair.traffic,
             stats,
-            urgency,
+            urgent_changes,
             pair.tries,
         )
         self._ledger = pair.ledger
@@ -85,29 +85,29 @@ class SyncPass:
 
         Raises the same errors as `FolderSync.run_once`.
         """
-        traffic, remaining = self._pair.traffic, self._context.remaining
-        arrived = traffic.pop_finished()
+        transfers, remaining = self._pair.traffic, self._context.remaining
+        finished = transfers.pop_finished()
         if self._scan_scope.paths is not None:
-            self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | arrived)
+            self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | finished)
         try:
             await self._run()
         except BaseException:
-            traffic.put_back(arrived)
+            transfers.put_back(finished)
             raise
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
-        left = arrived if remaining.needs_full_pass else arrived.intersection(remaining.deferred)
-        traffic.put_back(left)
-        traffic.discard_finished(arrived - left)
+        unclaimed = finished if remaining.needs_full_pass else finished.intersection(remaining.deferred)
+        transfers.put_back(unclaimed)
+        transfers.discard_finished(finished - unclaimed)
         self._count_tries()
         remaining.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
         return remaining
 
     def _count_tries(self) -> None:
         """Report paths that keep changing."""
-        again, tries = self._context.remaining.retry_paths, self._pair.tries
-        for path in self._context.stats.synced_paths - again:
+        retry_paths, tries = self._context.remaining.retry_paths, self._pair.tries
+        for path in self._context.stats.synced_paths - retry_paths:
             tries.pop(path, None)
-        for path in again:
+        for path in retry_paths:
             tries[path] = tries.get(path, 0) + 1
             if self._context.keeps_changing(path):
                 text = "it is being changed or used by a program; it will be checked again"
@@ -221,14 +221,14 @@ class SyncPass:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
         if self._context.remaining.needs_full_pass:
             return
-        scanned, traffic = self._scan_scope.paths, self._pair.traffic
-        traffic.uploads.cancel_except({upload.path for upload in plan.uploads}, scanned)
+        scanned, transfers = self._scan_scope.paths, self._pair.traffic
+        transfers.uploads.cancel_except({upload.path for upload in plan.uploads}, scanned)
         if scanned is None:
-            traffic.downloads.cancel_except({download.path for download in plan.downloads})
-        elif self._scan_scope.remote and traffic.downloads:
-            paths, pending_at = [one.path for one in traffic.downloads], self._ledger.pending_at
-            waiting = await bridge.run(lambda: {at for at in paths if pending_at(at) is not None})
-            traffic.downloads.cancel_except(waiting)
+            transfers.downloads.cancel_except({download.path for download in plan.downloads})
+        elif self._scan_scope.remote and transfers.downloads:
+            paths, pending_at = [one.path for one in transfers.downloads], self._ledger.pending_at
+            pending = await bridge.run(lambda: {at for at in paths if pending_at(at) is not None})
+            transfers.downloads.cancel_except(pending)
 
     def _record_equal(self, plan: Plan) -> None:
         """Record paths at which both sides are equal."""
