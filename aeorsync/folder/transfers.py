@@ -106,13 +106,13 @@ class _Slot(msgspec.Struct, Generic[T], eq=False):
 class TransferQueue(Generic[T]):
     """The large transfers of one direction. Use it from a single event loop."""
 
-    def __init__(self, clear: asyncio.Event, on_end: Callable[[str], None]) -> None:
+    def __init__(self, no_small_files: asyncio.Event, on_end: Callable[[str], None]) -> None:
         """Create an empty queue.
 
-        ``clear`` is set while no pass is transferring small files. ``on_end`` is called with the
+        ``no_small_files`` is set while no pass is transferring small files. ``on_end`` is called with the
         path of each transfer that completes or fails.
         """
-        self._clear = clear
+        self._clear = no_small_files
         self._on_end = on_end
         self._slots: dict[str, _Slot[T]] = {}
         self._cancelled: list[_Slot[T]] = []
@@ -171,14 +171,14 @@ class TransferQueue(Generic[T]):
                 self._start(self._close_cancelled(slot))
 
     def cancel_except(
-        self, wanted: AbstractSet[str], seen: AbstractSet[str] | None = None
+        self, wanted: AbstractSet[str], scanned: AbstractSet[str] | None = None
     ) -> None:
         """Cancel the transfers that are not ``wanted``.
 
-        If ``seen`` is given, only transfers at or below those paths are cancelled.
+        If ``scanned`` is given, only transfers at or below those paths are cancelled.
         """
         for path in self._slots.keys() - wanted:
-            if seen is None or not seen.isdisjoint(path_and_ancestors(path)):
+            if scanned is None or not scanned.isdisjoint(path_and_ancestors(path)):
                 self.cancel(path)
 
     def discard_finished(self, path: str) -> None:
