@@ -171,7 +171,7 @@ class StagedFile(msgspec.Struct):
         mtime_ns: int,
         *,
         executable: bool,
-        like: "LocalMetadata | None" = None,
+        inherited: "LocalMetadata | None" = None,
         closed: int = 0,
         opened: int = 0,
     ) -> None:
@@ -181,10 +181,10 @@ class StagedFile(msgspec.Struct):
         ``closed`` are the permission bits to remove (`core.modes`), and ``opened`` are the bits to
         grant.
         """
-        if like is not None:
-            like.apply_to(self.handle)
+        if inherited is not None:
+            inherited.apply_to(self.handle)
         bits = (
-            (_PLAIN & self.mode) if like is None else add_read_bits(like.mode, opened & self.mode)
+            (_PLAIN & self.mode) if inherited is None else add_read_bits(inherited.mode, opened & self.mode)
         )
         bits = restrict_mode(bits, closed)
         with suppress(PermissionError):  # we own the file, so this disk has no modes
@@ -365,10 +365,10 @@ class Directory:
             self._put_new(staged, name)
         else:
             self._put_over(staged, name, expected)
-        placed = self.fingerprint(name)
-        if placed is None or placed.inode != staged.inode:
+        installed = self.fingerprint(name)
+        if installed is None or installed.inode != staged.inode:
             self._raise_changed(name, ReplacedError)
-        return placed
+        return installed
 
     def remove(self, name: str, expected: Fingerprint) -> None:
         """Delete a file or a symlink; after any error it is kept."""
@@ -395,13 +395,13 @@ class Directory:
     def touch(
         self,
         name: str,
-        seen: Fingerprint,
+        expected: Fingerprint,
         mtime_ns: int,
         *,
         executable: bool,
         closed: int = 0,
         opened: int = 0,
-        syncs: bool = True,
+        should_fsync: bool = True,
     ) -> Fingerprint:
         """Set the times and the mode of a file without changing its content.
 
@@ -412,32 +412,32 @@ class Directory:
         """
         with self.open(name) as handle:
             found = os.fstat(handle)
-            if Fingerprint.of(found) != seen:
+            if Fingerprint.of(found) != expected:
                 self._raise_changed(name)
             if found.st_nlink > 1:
                 with closing(self.stage()) as staged:
                     while data := os.pread(handle, _PIECE, staged.size):
                         staged.write(data)
-                    like = LocalMetadata.of(handle)
+                    inherited = LocalMetadata.of(handle)
                     staged.finish(
-                        mtime_ns, executable=executable, like=like, closed=closed, opened=opened
+                        mtime_ns, executable=executable, inherited=inherited, closed=closed, opened=opened
                     )
                     staged.sync()
-                    placed = self.place(staged, name, seen)
+                    installed = self.place(staged, name, expected)
                 self.sync()
-                return placed
+                return installed
             mode = bits = found.st_mode & 0o777
-            if seen.executable != executable:
+            if expected.executable != executable:
                 bits = with_executable(mode, executable=executable)
             if (
                 bits := restrict_mode(add_read_bits(bits, opened & self.settings.mode), closed)
             ) != mode:
                 os.fchmod(handle, bits)
             os.utime(handle, ns=(mtime_ns, mtime_ns))
-            if syncs:
+            if should_fsync:
                 durable.sync_whole(handle)
             after = Fingerprint.of(os.fstat(handle))
-        if after is None or after.size != seen.size:
+        if after is None or after.size != expected.size:
             self._raise_changed(name)
         return after
 
@@ -492,17 +492,17 @@ class Directory:
         self._require_unchanged(name, expected)
         self.require_exact(name, in_any_form=True)
         # A crash from here on may leave the user's file under this name. Its inode identifies it.
-        armed = temp_names.exchange_name(self.settings.tag, staged.inode)
-        rename.replace(self.handle, staged.name, self.handle, armed)
-        staged.name = armed
+        exchange_name = temp_names.exchange_name(self.settings.tag, staged.inode)
+        rename.replace(self.handle, staged.name, self.handle, exchange_name)
+        staged.name = exchange_name
         try:
             with self._missing_as_changed(name):
-                rename.exchange(self.handle, armed, self.handle, name)
+                rename.exchange(self.handle, exchange_name, self.handle, name)
         except rename.NoExchangeError:
             self._put_over_without_exchange(staged, name, expected)
             return
-        if self._is_unchanged(armed, expected):
-            os.unlink(armed, dir_fd=self.handle)
+        if self._is_unchanged(exchange_name, expected):
+            os.unlink(exchange_name, dir_fd=self.handle)
             staged.name = ""
             return
         self._put_back(staged, name)
@@ -526,17 +526,17 @@ class Directory:
 
     def _put_back(self, staged: StagedFile, name: str) -> None:
         """Undo a swap whose replaced entry was not the expected one."""
-        armed, staged.name = staged.name, ""
+        exchange_name, staged.name = staged.name, ""
         with suppress(FileNotFoundError):
-            rename.exchange(self.handle, armed, self.handle, name)
-            found = self.stat(armed)
+            rename.exchange(self.handle, exchange_name, self.handle, name)
+            found = self.stat(exchange_name)
             if found is not None and local.inode(found) == staged.inode:
-                staged.name = armed
+                staged.name = exchange_name
                 return
             # The user has replaced our file since the swap: the newest version gets the name.
             with suppress(FileNotFoundError):
-                rename.exchange(self.handle, armed, self.handle, name)
-        self.restore_name(armed, name)
+                rename.exchange(self.handle, exchange_name, self.handle, name)
+        self.restore_name(exchange_name, name)
 
     def _is_unchanged(self, name: str, expected: Fingerprint) -> bool:
         """Whether a replaced entry is as expected, and no program can be writing to it."""

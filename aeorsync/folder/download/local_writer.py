@@ -383,7 +383,7 @@ class LocalWriter:
             executable=remote_state.executable,
             closed=closed,
             opened=download.granted_bits,
-            syncs=syncs,
+            should_fsync=syncs,
         )
         # Setting the time hides a write just before it, so the next scan reads the file.
         return replace(self._synced_state(fingerprint, download, chunks), is_racy=True)
@@ -540,7 +540,7 @@ def set_metadata(folder: Directory, download: Download, file: StagedFile) -> Non
     file.finish(
         remote_state.mtime_ns,
         executable=remote_state.executable,
-        like=like,
+        inherited=like,
         closed=remote_state.closed,
         opened=download.granted_bits,
     )
