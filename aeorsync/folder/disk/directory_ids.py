@@ -97,7 +97,7 @@ def _hash_directory_identity(root: SafeRoot, top: int, path: str) -> int:
     except OSError:
         return 0
     # Non-Linux file systems may renumber their inodes at each mount.
-    facts = found.st_ino if root.preserves_names else None, birth_ns(top, path)
-    if not stat.S_ISDIR(found.st_mode) or facts == (None, None):
+    identity = found.st_ino if root.preserves_names else None, birth_ns(top, path)
+    if not stat.S_ISDIR(found.st_mode) or identity == (None, None):
         return 0
-    return int.from_bytes(content_hash(repr(facts).encode())[:8])
+    return int.from_bytes(content_hash(repr(identity).encode())[:8])
