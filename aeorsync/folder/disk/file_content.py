@@ -68,10 +68,10 @@ def read_files(
                 with disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
                     if keep_data:
                         data = os.pread(handle, fingerprint.size, 0)
-                        content, cuts = split_into_chunks(data, root.chunking)
+                        content, hashed_chunks = split_into_chunks(data, root.chunking)
                     else:
                         require_unchanged(handle, fingerprint)  # else a long file is read in vain
-                        data, cuts = b"", []
+                        data, hashed_chunks = b"", []
                         content = read(handle, root.chunking, fingerprint.size)
                     # Any write since the scan would have changed the fingerprint.
                     found.modes[path] = require_unchanged(handle, fingerprint)
@@ -81,7 +81,7 @@ def read_files(
             found.contents[path] = content
             if keep_data:
                 found.data[path] = data
-                for name, _, chunk in cuts:
+                for name, _, chunk in hashed_chunks:
                     found.chunks[name] = chunk
     return found
 
@@ -118,21 +118,21 @@ def require_content(
 
 
 def read_wanted_chunks(
-    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], fresh: ReadResults
+    root: SafeRoot, sources: Iterable[Upload], wanted: Iterable[bytes], in_memory: ReadResults
 ) -> tuple[list[Chunk], dict[str, AeorError]]:
     """Read the wanted chunks of some files, each chunk once. Blocking.
 
-    The chunks of the ``fresh`` files are already in memory. Also returns the errors by path.
+    The chunks of the ``in_memory`` files are already in memory. Also returns the errors by path.
     """
     chunks, failed, left = list[Chunk](), dict[str, AeorError](), set(wanted)
     with ParentDirectoryCache(root) as parents:
         for source in sources:
             packed = source.content.chunks if source.content else b""
-            if source.path in fresh.data:
+            if source.path in in_memory.data:
                 for name in local.chunk_ids(packed):
                     if name in left:
                         left.remove(name)
-                        chunks.append(pack(name, fresh.chunks[name]))
+                        chunks.append(pack(name, in_memory.chunks[name]))
             elif ranges := [
                 chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left
             ]:
@@ -264,9 +264,9 @@ def read(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = Non
     data = os.pread(handle, min(hint, MIN_CHUNK) + 1, 0)
     if len(data) <= min(hint, MIN_CHUNK):
         return content_from_bytes(data, chunking)
-    cutting = FileChunker(handle, chunking, max_bytes)
-    cut = [REFERENCE.pack(name, size) for name, size, _ in cutting.chunks()]
-    return Content(cutting.hash, cutting.size, b"".join(cut))
+    chunker = FileChunker(handle, chunking, max_bytes)
+    cut = [REFERENCE.pack(name, size) for name, size, _ in chunker.chunks()]
+    return Content(chunker.hash, chunker.size, b"".join(cut))
 
 
 class FileChunker:
@@ -321,11 +321,11 @@ def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[Cu
         cut = _make_chunk(data, chunking)
         return Content(content_hash(data), size, REFERENCE.pack(cut[0], size)), [cut]
     chunker = Chunker(chunking)
-    cuts = [_make_chunk(view, chunking) for view in chunker.feed(data)]
+    hashed_chunks = [_make_chunk(view, chunking) for view in chunker.feed(data)]
     if rest := chunker.finish():
-        cuts.append(_make_chunk(rest, chunking))
-    packed = b"".join([REFERENCE.pack(name, length) for name, length, _ in cuts])
-    return Content(content_hash(data), size, packed), cuts
+        hashed_chunks.append(_make_chunk(rest, chunking))
+    packed = b"".join([REFERENCE.pack(name, length) for name, length, _ in hashed_chunks])
+    return Content(content_hash(data), size, packed), hashed_chunks
 
 
 def read_range(
