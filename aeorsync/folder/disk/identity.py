@@ -63,10 +63,10 @@ class RootId(msgspec.Struct, frozen=True):
     mark: str = ""
 
     @classmethod
-    def parse(cls, text: str, mark: str = "") -> "RootId":
+    def parse(cls, text: str, folder_id: str = "") -> "RootId":
         """Parse the output of `str`, which does not contain the folder ID."""
         inode, _, system = text.partition(":")
-        return cls(int(inode), int(system), mark)
+        return cls(int(inode), int(system), folder_id)
 
     @classmethod
     def of(cls, folder: int) -> "RootId":
@@ -98,15 +98,15 @@ def read(folder: int) -> str:
     return text if len(text) == _SIZE and _HEX.issuperset(text) else ""
 
 
-def is_replaced(folder: int, mark: str) -> bool:
+def is_replaced(folder: int, folder_id: str) -> bool:
     """Whether an open folder that had the ID ``folder_id`` now counts as another folder.
 
     See the table in the module docstring. An ID that is temporarily unreadable, for example
     because too many files are open, proves nothing.
     """
-    found = read(folder) if mark else ""
-    if found or not mark:
-        return found != mark
+    found = read(folder) if folder_id else ""
+    if found or not folder_id:
+        return found != folder_id
     try:
         os.stat(FILE, dir_fd=folder, follow_symlinks=False)
     except OSError as error:
@@ -159,7 +159,7 @@ def store_id(ledger: Ledger, found: RootId) -> None:
             ledger.journal.folder_id = found.mark or None
 
 
-def assign_id(top: Directory, mark: str) -> str:
+def assign_id(top: Directory, folder_id: str) -> str:
     """Durably write an ID into a folder, before a ledger records it.
 
     ``folder_id`` is the folder's previous ID, or empty to create a new one.
@@ -167,11 +167,11 @@ def assign_id(top: Directory, mark: str) -> str:
     Returns:
         The ID that the folder has now, or an empty string if the disk cannot store one.
     """
-    mark = mark or randomness.token_hex(_SIZE // 2)
+    folder_id = folder_id or randomness.token_hex(_SIZE // 2)
     with suppress(OSError):
-        if not write_attribute(top, ATTRIBUTE, mark):
+        if not write_attribute(top, ATTRIBUTE, folder_id):
             # If another machine was quicker, its file stays.
-            write_file(top, FILE, _TEXT.format(mark), rename.rename_new)
+            write_file(top, FILE, _TEXT.format(folder_id), rename.rename_new)
         top.sync()
     return read(top.handle)
 
@@ -200,12 +200,12 @@ def write_attribute(top: Directory, name: str, text: str) -> bool:
     return False
 
 
-def write_file(top: Directory, name: str, text: str, put: Callable[..., object]) -> None:
+def write_file(top: Directory, name: str, text: str, move_into_place: Callable[..., object]) -> None:
     """Write a world-readable file. ``move_into_place`` is a function of `rename`."""
     with closing(top.stage()) as staged:
         staged.write(text.encode())
         with suppress(OSError):  # we own the file, so this disk has no modes
             os.fchmod(staged.handle, 0o644)
         staged.sync()
-        put(top.handle, staged.name, top.handle, name)
+        move_into_place(top.handle, staged.name, top.handle, name)
         staged.name = ""
