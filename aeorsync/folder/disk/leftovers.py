@@ -89,21 +89,21 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> P
     if was is not None and _is_redundant(folder, ledger, wanted, seen):
         os.unlink(name, dir_fd=folder.handle)
         return None
-    given = folder.restore_name(name, wanted)
+    restored_name = folder.restore_name(name, wanted)
     folder.sync()
-    if was is not None and given == wanted:
+    if was is not None and restored_name == wanted:
         return None
-    shown = local.printable(local.join(folder.path, given))
+    shown = local.printable(local.join(folder.path, restored_name))
     text = f"{shown} was set aside when an earlier run was interrupted; see whether you need it"
     return Problem(shown, ProblemReason.CHANGING, text)
 
 
 def _is_redundant(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:
     """Whether a displaced file is a hard link of its old name, or equals the synced state."""
-    there = folder.fingerprint(wanted)
-    if there is None:
+    current = folder.fingerprint(wanted)
+    if current is None:
         return False
     synced = ledger.synced_state(local.join(folder.path, wanted))
-    return there.inode == seen.inode or (
+    return current.inode == seen.inode or (
         synced is not None and synced.fingerprint.equals_ignoring_ctime(seen)
     )
