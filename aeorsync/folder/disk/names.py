@@ -85,8 +85,8 @@ def rescue_name(name: str) -> str:
     stem, dot, suffix = name.rpartition(".")
     if not stem or len(suffix.encode()) > paths.MAX_NAME // 4:
         stem, dot, suffix = name, "", ""
-    room = paths.MAX_NAME - len(f"{mark}{dot}{suffix}".encode())
-    short = stem.encode()[:room].decode(errors="ignore")
+    max_stem_bytes = paths.MAX_NAME - len(f"{mark}{dot}{suffix}".encode())
+    short = stem.encode()[:max_stem_bytes].decode(errors="ignore")
     return f"{short}{mark}{dot}{suffix}"
 
 
@@ -131,9 +131,9 @@ def is_respelled(folder: int, name: str) -> bool:
     """Whether a name resolves to an entry that is listed under another spelling."""
     if not any(_is_there(folder, one) for one in spelling_variants(name)):
         return False
-    folded, asked = fold(name), _stat_summary(folder, name)
+    folded, requested = fold(name), _stat_summary(folder, name)
     listed = [entry.name for entry in entries(folder) if fold(entry.name) == folded]
-    return name not in listed and any(_stat_summary(folder, one) == asked for one in listed)
+    return name not in listed and any(_stat_summary(folder, one) == requested for one in listed)
 
 
 def respell(folder: int, name: str, wanted: str) -> bool:
