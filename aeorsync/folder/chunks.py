@@ -88,7 +88,7 @@ class ChunkSources:
     """Reads fetched chunks and local chunks. Blocking. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
-        self._held = ParentDirectoryCache(root)
+        self._parents = ParentDirectoryCache(root)
         self._chunking = root.chunking
         self._fetched = {chunk.id: chunk for chunk in chunks}
         self._on_disk = on_disk
@@ -98,7 +98,7 @@ class ChunkSources:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._held.__exit__()
+        self._parents.__exit__()
         for handle in self._open.values():
             os.close(handle)
 
@@ -117,7 +117,7 @@ class ChunkSources:
                 if self._open:
                     # Files are read one after the other: keep only one open.
                     os.close(self._open.popitem()[1])
-                handle = self._held.folder_of(location.path).open(name(location.path))
+                handle = self._parents.folder_of(location.path).open(name(location.path))
                 self._open[location.path] = handle
             return read_range(handle, location.chunk_range, self._chunking)[0]
         except (AeorError, OSError):
