@@ -92,14 +92,14 @@ class ChunkSources:
         self._chunking = root.chunking
         self._fetched = {chunk.id: chunk for chunk in chunks}
         self._on_disk = on_disk
-        self._open: dict[str, int] = {}
+        self._open_files: dict[str, int] = {}
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self._parents.__exit__()
-        for handle in self._open.values():
+        for handle in self._open_files.values():
             os.close(handle)
 
     def get(self, wanted: bytes) -> Buffer | None:
@@ -112,13 +112,13 @@ class ChunkSources:
 
     def _read(self, location: ChunkLocation) -> bytes | None:
         try:
-            handle = self._open.get(location.path)
+            handle = self._open_files.get(location.path)
             if handle is None:
-                if self._open:
+                if self._open_files:
                     # Files are read one after the other: keep only one open.
-                    os.close(self._open.popitem()[1])
+                    os.close(self._open_files.popitem()[1])
                 handle = self._parents.folder_of(location.path).open(name(location.path))
-                self._open[location.path] = handle
+                self._open_files[location.path] = handle
             return read_range(handle, location.chunk_range, self._chunking)[0]
         except (AeorError, OSError):
             return None
