@@ -108,9 +108,9 @@ class ChunkSources:
         if chunk is not None:
             return unpack(chunk, self._chunking)
         location = self._on_disk.get(wanted)
-        return None if location is None else self._read(location)
+        return None if location is None else self._read_local_chunk(location)
 
-    def _read(self, location: ChunkLocation) -> bytes | None:
+    def _read_local_chunk(self, location: ChunkLocation) -> bytes | None:
         try:
             handle = self._open_files.get(location.path)
             if handle is None:
