@@ -250,7 +250,7 @@ class _CopyUpdater:
         for path, copy in obsolete.items():
             if copy.content == loser.content:
                 del obsolete[path]
-                touched = self._touch(path, copy.fingerprint, loser)
+                touched = self._update_copy_metadata(path, copy.fingerprint, loser)
                 ledger.add_copy(path, loser.to_conflict_copy(self._path, touched))
                 return path
         with suppress(AeorError), self._context.root.at(self._path) as (folder, original):
@@ -267,7 +267,7 @@ class _CopyUpdater:
                     return path
         return None
 
-    def _touch(self, path: str, fingerprint: Fingerprint, loser: LosingVersion) -> Fingerprint:
+    def _update_copy_metadata(self, path: str, fingerprint: Fingerprint, loser: LosingVersion) -> Fingerprint:
         """Give a copy the times and the mode of its version, unless it was edited."""
         wanted = loser.mtime_ns, loser.executable
         closed = loser.closed if self._context.root.has_modes else 0
