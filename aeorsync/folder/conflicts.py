@@ -222,7 +222,7 @@ class _CopyUpdater:
         names = [
             by_version.get(loser.version)
             or await bridge.run(self._reuse_existing_copy, loser, obsolete)
-            or await self._write(loser)
+            or await self._write_copy(loser)
             for loser in filter(_needs_copy, self._losers)
         ]
         is_done = await bridge.run(self._delete_obsolete_copies, obsolete) and all(names)
@@ -279,7 +279,7 @@ class _CopyUpdater:
                 )
         return fingerprint
 
-    async def _write(self, loser: LosingVersion) -> str | None:
+    async def _write_copy(self, loser: LosingVersion) -> str | None:
         """Write the conflict copy of a version. Return its path, or None on failure."""
         taken = await bridge.run(self._used_names)
         if taken is None:
