@@ -300,14 +300,14 @@ class _CopyUpdater:
         # Store it first: after a crash, an unknown copy would count as a new file of the user.
         provisional = loser.to_conflict_copy(self._path, UNKNOWN_FINGERPRINT)
         await bridge.run(self._context.ledger.add_copy, path, provisional)
-        if (installed := await self._place(Download(path, shown, None, None))) is not None:
+        if (installed := await self._download_copy(Download(path, shown, None, None))) is not None:
             copy = loser.to_conflict_copy(self._path, installed.fingerprint)
             await bridge.run(self._context.ledger.add_copy, path, copy)
             return path
         await bridge.run(self._context.ledger.drop_copy, path)
         return None
 
-    async def _place(self, download: Download) -> SyncedState | None:
+    async def _download_copy(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
             return (await bridge.run(self._writer.make_links, [download])).get(download.path)
         return await fetch_file(self._context, self._writer, download)
