@@ -334,7 +334,7 @@ class _CopyUpdater:
             try:
                 with self._context.root.at(path) as (folder, name):
                     if (fingerprint := folder.fingerprint(name)) is not None:
-                        self._require_as_written(folder, path, copy, fingerprint)
+                        self._require_unedited(folder, path, copy, fingerprint)
                         folder.remove(name, fingerprint)
                         folder.sync()
             except ParentGoneError:
@@ -351,7 +351,7 @@ class _CopyUpdater:
             self._context.remaining.retry_paths.update(changed, (self._path,))
         return not (changed or refused)
 
-    def _require_as_written(
+    def _require_unedited(
         self, folder: Directory, path: str, copy: ConflictCopy, fingerprint: Fingerprint
     ) -> None:
         """Raise `StaleError` if a copy was edited. Read it if timestamps are unreliable."""
