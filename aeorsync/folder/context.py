@@ -30,20 +30,20 @@ class Urgency(msgspec.Struct):
 
     Attributes:
         is_set: Whether someone else has changed something since the pass began.
-        touched: Paths that the pass itself changes on either side. Their events are not urgent.
+        own_paths: Paths that the pass itself changes on either side. Their events are not urgent.
     """
 
     is_set: bool = False
-    touched: set[str] = msgspec.field(default_factory=set)
+    own_paths: set[str] = msgspec.field(default_factory=set)
 
     def reset(self) -> None:
         """Reset the state for the next pass."""
         self.is_set = False
-        self.touched.clear()
+        self.own_paths.clear()
 
     def register_changes(self, paths: Iterable[str] | None) -> None:
         """Register changed paths. None means that the paths are unknown."""
-        if paths is None or any(path not in self.touched for path in paths):
+        if paths is None or any(path not in self.own_paths for path in paths):
             self.is_set = True
 
 

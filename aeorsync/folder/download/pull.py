@@ -79,7 +79,7 @@ class _Pull:
         self._large: list[Download] = []
 
     async def run(self) -> None:
-        touched = self._context.urgency.touched
+        touched = self._context.urgency.own_paths
         touched.update(step.path for step in self._downloads)
         touched.update(self._deletes)
         for some in _split_colliding([step for step in self._downloads if is_folder(step.remote)]):

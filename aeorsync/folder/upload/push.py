@@ -270,7 +270,7 @@ class _Push:
         batch, modes = await self._with_modes(self._without_needed(batch))
         while batch.count:
             rows = sent_changes(batch)
-            self._context.urgency.touched.update(row.path for row in rows)
+            self._context.urgency.own_paths.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._context, rows)
             whole = [upload for upload in batch.uploads if upload.path in self._whole]
             stated = self._origins.paths_for_commit(
