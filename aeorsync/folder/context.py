@@ -53,7 +53,7 @@ class RemainingWork(msgspec.Struct):
     Attributes:
         retry_paths: Paths that changed while the pass was processing them.
         deferred: Paths that were postponed for more urgent changes, in plan order.
-        settling: New directories that are still growing, with the seconds to wait for each.
+        growing_directories: New directories that are still growing, with the seconds to wait for each.
         has_remote_changes: Whether the server has more to report about the pass's commits.
         needs_full_pass: Whether the next pass must cover the whole folder.
         root_hash: The server state up to which all changes were read. Empty if there is none.
@@ -64,7 +64,7 @@ class RemainingWork(msgspec.Struct):
     has_remote_changes: bool = False
     needs_full_pass: bool = False
     root_hash: str = ""
-    settling: dict[str, float] = msgspec.field(default_factory=dict)
+    growing_directories: dict[str, float] = msgspec.field(default_factory=dict)
 
 
 class PassStats(msgspec.Struct):

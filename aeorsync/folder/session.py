@@ -228,7 +228,7 @@ class FolderSync:
             if next_scope is None and remaining.needs_full_pass and not self.options.dry_run:
                 run.stats.problems.setdefault("", _UNFINISHED)
                 report(_UNFINISHED)
-            growing |= remaining.settling
+            growing |= remaining.growing_directories
             if next_scope is None and growing:
                 await asyncio.sleep(max(growing.values()))
                 next_scope, passes = replace(scan_scope, paths=frozenset(growing), remote=True), 0

@@ -52,7 +52,7 @@ class GrowingDirectories:
         *,
         is_watching: bool,
     ) -> set[str]:
-        """Return the postponed paths, and add their directories to `RemainingWork.settling`.
+        """Return the postponed paths, and add their directories to `RemainingWork.growing_directories`.
 
         ``scanned`` are the paths that were scanned, or None for all. Blocking.
         """
@@ -74,9 +74,9 @@ class GrowingDirectories:
                     wait = QUIET_S  # it may be growing elsewhere
             if wait > 0 and not moves.any_moved_into(entries):
                 self._since.setdefault(top, now)
-                context.remaining.settling[top] = wait
+                context.remaining.growing_directories[top] = wait
                 postponed.update(entries)
-        for top in self._since.keys() - context.remaining.settling.keys():
+        for top in self._since.keys() - context.remaining.growing_directories.keys():
             if is_whole(top):
                 del self._since[top]
         return postponed

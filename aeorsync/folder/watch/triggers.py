@@ -158,7 +158,7 @@ class PassTriggers:
             self._later[path] = now + backoff(
                 tries[path], _CHANGING_RETRY_S, MAX_CHANGING_RETRY_S, jitter=1
             )
-        for path, seconds in remaining.settling.items():
+        for path, seconds in remaining.growing_directories.items():
             self._later[path] = min(now + seconds, self._later.get(path, math.inf))
         self._deferred.extend(remaining.deferred)
         self._has_remote_changes |= remaining.has_remote_changes
