@@ -90,7 +90,7 @@ class PassStats(msgspec.Struct):
     synced_paths: set[str] = msgspec.field(default_factory=set)
     unscanned: set[str] = msgspec.field(default_factory=set)
 
-    def outcome(self, seconds: float, conflicts: int, *, is_dry: bool) -> Outcome:
+    def to_outcome(self, seconds: float, conflicts: int, *, is_dry: bool) -> Outcome:
         """Return the counts as the result of the pass."""
         return Outcome(
             self.uploaded,

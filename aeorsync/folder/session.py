@@ -358,7 +358,7 @@ class FolderSync:
         if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
             self._increment_generation()
         seconds = self._clock.monotonic() - run.began
-        outcome = stats.outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
+        outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
         if not is_dry:
             self._store_waiting(outcome)
             self._store_problems(outcome, run)
