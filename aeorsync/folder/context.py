@@ -117,7 +117,7 @@ class ProgressCount(msgspec.Struct):
     files: int = 0
     bytes: int = 0
 
-    def leave_out(self, size: int) -> None:
+    def exclude_large_file(self, size: int) -> None:
         """Remove a large file from the totals. Background transfers are counted separately."""
         self.files_total -= 1
         self.bytes_total -= size

@@ -218,7 +218,7 @@ class _Pull:
     async def _download_large(self, step: Download) -> None:
         """Install a large file if its download is complete, or else start the download."""
         context, queue = self._context, self._context.traffic.downloads
-        self._progress.leave_out(step.remote.size)
+        self._progress.exclude_large_file(step.remote.size)
         try:
             done: LargeDownload | None = queue.claim(step.path)
         except PER_FILE_ERRORS as error:

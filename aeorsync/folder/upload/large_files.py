@@ -326,7 +326,7 @@ class LargeUploads:
                 lambda running: _can_continue(running.step, step),
                 lambda: kind(context.for_background_transfer(), step),
             )
-            self._progress.leave_out(step.fingerprint.size)
+            self._progress.exclude_large_file(step.fingerprint.size)
         return done
 
 
