@@ -147,7 +147,7 @@ class PassContext(msgspec.Struct):
     scope: RemoteScope
     report: Report
     began_ns: int
-    traffic: TransferManager
+    transfers: TransferManager
     stats: PassStats = msgspec.field(default_factory=PassStats)
     urgency: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
@@ -157,7 +157,7 @@ class PassContext(msgspec.Struct):
     @property
     def request_sizer(self) -> RequestSizer:
         """The estimator that chooses how many bytes one request carries."""
-        return self.traffic.request_sizer
+        return self.transfers.request_sizer
 
     def for_background_transfer(self) -> "PassContext":
         """Return a context with its own statistics, for a transfer that outlives the pass."""
@@ -168,7 +168,7 @@ class PassContext(msgspec.Struct):
             self.scope,
             self.report,
             self.began_ns,
-            self.traffic,
+            self.transfers,
             tries=self.tries,
         )
 

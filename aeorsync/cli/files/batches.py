@@ -123,7 +123,7 @@ class BatchTransfer:
 
     async def _carry(self, work: PassContext, act: Act, planner: Planner) -> set[str]:
         """Carry out the plan until only files are left that keep changing, and return those."""
-        stats, traffic, patience = work.stats, work.traffic, _RetryTimer(self._clock)
+        stats, traffic, patience = work.stats, work.transfers, _RetryTimer(self._clock)
         plan = await bridge.run(planner, None)
         self._shown.expect(_size(plan))
         arrived = frozenset[str]()

@@ -202,7 +202,7 @@ class _Pull:
         for step in downloads:
             portion = self._context.request_sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
-            if step.remote.size > portion or step.path in self._context.traffic.downloads:
+            if step.remote.size > portion or step.path in self._context.transfers.downloads:
                 self._large.append(step)
                 continue
             folders.add(local.parent(step.path))
@@ -217,7 +217,7 @@ class _Pull:
 
     async def _download_large(self, step: Download) -> None:
         """Install a large file if its download is complete, or else start the download."""
-        context, queue = self._context, self._context.traffic.downloads
+        context, queue = self._context, self._context.transfers.downloads
         self._progress.exclude_large_file(step.remote.size)
         try:
             done: LargeDownload | None = queue.claim(step.path)

@@ -279,7 +279,7 @@ class LargeUploads:
         # A running transfer continues, even if the file would now fit into a commit.
         return (
             size > self._context.request_sizer.request_bytes
-            or path in self._context.traffic.uploads
+            or path in self._context.transfers.uploads
         )
 
     def collect_or_start(self, step: Upload) -> Upload | None:
@@ -303,11 +303,11 @@ class LargeUploads:
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
         for path in self.completed.keys() & set(paths):
-            self._context.traffic.uploads.put_back(self.completed[path])
+            self._context.transfers.uploads.put_back(self.completed[path])
 
     def _claim(self, step: Upload) -> LargeUpload | None:
         """Return a finished upload, or make sure that one is running."""
-        context, queue = self._context, self._context.traffic.uploads
+        context, queue = self._context, self._context.transfers.uploads
         try:
             done: LargeUpload | None = queue.claim(step.path)
         except StaleError:
