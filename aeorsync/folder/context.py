@@ -149,7 +149,7 @@ class PassContext(msgspec.Struct):
     began_ns: int
     transfers: TransferManager
     stats: PassStats = msgspec.field(default_factory=PassStats)
-    urgency: Urgency = msgspec.field(default_factory=Urgency)
+    urgent_changes: Urgency = msgspec.field(default_factory=Urgency)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     remaining: RemainingWork = msgspec.field(default_factory=RemainingWork)
     conflict_updates: set[str] = msgspec.field(default_factory=set)

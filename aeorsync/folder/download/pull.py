@@ -79,7 +79,7 @@ class _Pull:
         self._large: list[Download] = []
 
     async def run(self) -> None:
-        touched = self._context.urgency.own_paths
+        touched = self._context.urgent_changes.own_paths
         touched.update(step.path for step in self._downloads)
         touched.update(self._deletes)
         for some in _split_colliding([step for step in self._downloads if is_folder(step.remote)]):
@@ -176,7 +176,7 @@ class _Pull:
             for batch in waiting:
                 if fitting := await bridge.run(self._find_fitting, batch):
                     await self._download_batch(fitting)
-                if self._context.urgency.is_set:
+                if self._context.urgent_changes.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
                     left = (step.path for some in waiting for step in some)
                     self._context.remaining.deferred += left

@@ -145,7 +145,7 @@ class _Push:
                     await self._commit(batch, chunks)
                 else:
                     self._report_unsent(batch)
-                if self._context.urgency.is_set:
+                if self._context.urgent_changes.is_set:
                     self._defer_rest(waiting)
                     return
         except ReadOnlyError as error:
@@ -270,7 +270,7 @@ class _Push:
         batch, modes = await self._with_modes(self._without_needed(batch))
         while batch.count:
             rows = sent_changes(batch)
-            self._context.urgency.own_paths.update(row.path for row in rows)
+            self._context.urgent_changes.own_paths.update(row.path for row in rows)
             op = await bridge.run(interrupted.log_commit, self._context, rows)
             whole = [upload for upload in batch.uploads if upload.path in self._whole]
             stated = self._origins.paths_for_commit(
