@@ -199,7 +199,7 @@ class PassContext(msgspec.Struct):
             return synced
         return replace(synced, is_racy=True)
 
-    def record_scanned(self, states: Mapping[str, SyncedState | None]) -> None:
+    def record_scanned_as_synced(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
         self.record_synced({path: one and self.mark_if_racy(one) for path, one in states.items()})
 
@@ -226,7 +226,7 @@ class PassContext(msgspec.Struct):
         with self.ledger.transaction(durable=False):
             expected = self._expected_changes(sent, reply, states) if cursor is None else {}
             journal.made.update({path: expected.get(path) for path in states})
-            self.record_scanned(states)
+            self.record_scanned_as_synced(states)
             journal.sent.remove([op])
             if cursor is not None:
                 journal.cursor = cursor

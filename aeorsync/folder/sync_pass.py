@@ -234,7 +234,7 @@ class SyncPass:
         """Record paths at which both sides are equal."""
         # Mark the folder before recording any state, so no other folder is mistaken for it.
         identity.store_id(self._ledger, self._pair.root.ensure_id())
-        self._context.record_scanned(plan.state_updates)
+        self._context.record_scanned_as_synced(plan.state_updates)
 
     def _remove_stale_temps(self, found: list[str], skipped: Container[str]) -> None:
         """Delete partial downloads of ignored files, and those that moved with a directory."""

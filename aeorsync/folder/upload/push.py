@@ -160,7 +160,7 @@ class _Push:
             if self._denied:
                 await bridge.run(self._undo_local_deletions, self._denied)
             if self._large.untouched:
-                await bridge.run(self._context.record_scanned, self._large.untouched)
+                await bridge.run(self._context.record_scanned_as_synced, self._large.untouched)
 
     def _batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
