@@ -62,7 +62,7 @@ class SyncPair(msgspec.Struct):
     scope: RemoteScope
     options: Options
     clock: WallClock
-    traffic: TransferManager
+    transfers: TransferManager
     private: "PrivateServer | None" = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     is_watching: bool = False

@@ -149,7 +149,7 @@ class FolderSync:
     async def __aexit__(self, *_: object) -> None:
         """Close the folder and its ledger. The next run resumes interrupted transfers."""
         if self._pair is not None:
-            await self._pair.traffic.close()
+            await self._pair.transfers.close()
         await bridge.run_shielded(self._close)
 
     async def run_once(self, report: Report = discard_event) -> Outcome:
@@ -162,7 +162,7 @@ class FolderSync:
             AeorError: The server refused a request, or cannot be reached. What was done is
                 recorded.
         """
-        async with ProgressMeter(self._opened.traffic, report).running() as metered:
+        async with ProgressMeter(self._opened.transfers, report).running() as metered:
             return await self._run(ScanScope(), metered)
 
     async def watch(self, report: Report = discard_event, retry: Retry | None = None) -> None:
@@ -181,10 +181,10 @@ class FolderSync:
         """
         pair = self._opened
         pair.is_watching = True
-        triggers = PassTriggers(pair.traffic.wakeup)
+        triggers = PassTriggers(pair.transfers.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
         async with create_watcher(pair.root, pair.ledger, self.options, report) as watch:
-            meter = ProgressMeter(pair.traffic, report, triggers, watch.written)
+            meter = ProgressMeter(pair.transfers, report, triggers, watch.written)
             await task_group(
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),
                 listen_to_server(self.client, pair.scope, triggers),
@@ -217,7 +217,7 @@ class FolderSync:
 
     async def _run(self, scan_scope: ScanScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
-        transfers, run = self._opened.traffic, _Run(self._clock.monotonic())
+        transfers, run = self._opened.transfers, _Run(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         next_scope: ScanScope | None = scan_scope
         passes, growing = 0, dict[str, float]()
@@ -306,7 +306,7 @@ class FolderSync:
 
     async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
-        transfers = self._opened.traffic
+        transfers = self._opened.transfers
         while (scan_scope := triggers.next(_now(), has_arrived=transfers.has_finished)) is None:
             triggers.wakeup.clear()
             with suppress(TimeoutError):

@@ -72,7 +72,7 @@ class SyncPass:
             pair.scope,
             report,
             0,  # set by the collect stage, since reading the clock may access the disk
-            pair.traffic,
+            pair.transfers,
             stats,
             urgent_changes,
             pair.tries,
@@ -85,7 +85,7 @@ class SyncPass:
 
         Raises the same errors as `FolderSync.run_once`.
         """
-        transfers, remaining = self._pair.traffic, self._context.remaining
+        transfers, remaining = self._pair.transfers, self._context.remaining
         finished = transfers.pop_finished()
         if self._scan_scope.paths is not None:
             self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | finished)
@@ -150,7 +150,7 @@ class SyncPass:
         if is_dry or not may_continue:
             return
         await self._cancel_obsolete_transfers(plan)
-        with pair.traffic.prioritize_small_files():
+        with pair.transfers.prioritize_small_files():
             await self._execute_plan(plan)
         await guard.finish()
         await bridge.run(stale_copies.report_removed, context)
@@ -221,7 +221,7 @@ class SyncPass:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
         if self._context.remaining.needs_full_pass:
             return
-        scanned, transfers = self._scan_scope.paths, self._pair.traffic
+        scanned, transfers = self._scan_scope.paths, self._pair.transfers
         transfers.uploads.cancel_except({upload.path for upload in plan.uploads}, scanned)
         if scanned is None:
             transfers.downloads.cancel_except({download.path for download in plan.downloads})
@@ -239,8 +239,8 @@ class SyncPass:
     def _remove_stale_temps(self, found: list[str], skipped: Container[str]) -> None:
         """Delete partial downloads of ignored files, and those that moved with a directory."""
         pair, ledger, temps = self._pair, self._ledger, list(found)
-        delete_obsolete_partials(pair.root, ledger, pair.traffic.downloads.__contains__)
-        if pair.traffic.downloads:
+        delete_obsolete_partials(pair.root, ledger, pair.transfers.downloads.__contains__)
+        if pair.transfers.downloads:
             return
         for part in ledger.parts():
             if part.path in skipped:

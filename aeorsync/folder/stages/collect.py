@@ -232,7 +232,7 @@ class ChangeCollector:
 
     def _clean_temp_files(self, scan: Scan) -> None:
         pair = self._pair
-        delete_obsolete_partials(pair.root, self._ledger, pair.traffic.downloads.__contains__)
+        delete_obsolete_partials(pair.root, self._ledger, pair.transfers.downloads.__contains__)
         # Another scan follows, so only the problems of the cleanup are kept.
         self._problems[:] = clean_temp_files(pair.root, self._ledger, scan.temps, pair.clock)
 
