@@ -53,7 +53,7 @@ class SyncPair(msgspec.Struct):
         tries: For each path, the number of consecutive passes during which it changed.
         problem_paths: Paths that were reported as problems.
         waiting: Paths that are not ignored and may still have a pending remote change.
-        settling: New directories that are not uploaded until they stop growing.
+        growing_directories: New directories that are not uploaded until they stop growing.
     """
 
     root: SafeRoot
@@ -73,7 +73,7 @@ class SyncPair(msgspec.Struct):
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     problem_paths: set[str] = msgspec.field(default_factory=set)
     waiting: set[str] = msgspec.field(default_factory=set)
-    settling: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
+    growing_directories: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
 
     @property
     def sends(self) -> bool:

@@ -169,7 +169,7 @@ class _PlanBuilder:
             return withheld_paths, set()
         others = {path: one for path, one in local_changes.items() if path not in withheld_paths}
         is_watching = pair.is_watching
-        growing = pair.settling.postpone(
+        growing = pair.growing_directories.postpone(
             context, pair.clock, others, scanned, is_watching=is_watching
         )
         return withheld_paths, growing
