@@ -76,6 +76,6 @@ class SyncPair(msgspec.Struct):
     growing_directories: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
 
     @property
-    def sends(self) -> bool:
+    def may_upload(self) -> bool:
         """Whether the options allow uploading local changes."""
         return self.options.direction is not Direction.PULL

@@ -203,16 +203,16 @@ class SyncPass:
         # An edited copy is committed together with the version that readers see, which `push` may
         # replace: so `push` comes first.
         if plan.copy_edits:
-            deletes = self._pair.sends and self._options.delete_remote
+            deletes = self._pair.may_upload and self._options.delete_remote
             await push_copy_edits(
-                context, plan.copy_edits, pushes=self._pair.sends, deletes=deletes
+                context, plan.copy_edits, pushes=self._pair.may_upload, deletes=deletes
             )
         if plan.conflict_updates:
             await update_conflict_copies(
                 context,
                 LocalWriter(context, self._pair.clock),
                 plan.conflict_updates,
-                pushes=self._pair.sends,
+                pushes=self._pair.may_upload,
             )
         if last.downloads or last.local_deletes:
             await pull(context, last, self._pair.clock)

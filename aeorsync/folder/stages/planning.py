@@ -165,7 +165,7 @@ class _PlanBuilder:
             context, self._options, self._verified.local.scan, local_changes
         )
         withheld_paths = withholding.find(is_full=scanned is None)
-        if self._options.dry_run or not pair.sends:
+        if self._options.dry_run or not pair.may_upload:
             return withheld_paths, set()
         others = {path: one for path, one in local_changes.items() if path not in withheld_paths}
         is_watching = pair.is_watching

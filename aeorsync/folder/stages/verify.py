@@ -88,7 +88,7 @@ async def verify_changes(
     if pair.private is not None:
         from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
-        sends = pair.sends and not options.dry_run
+        sends = pair.may_upload and not options.dry_run
         status = await forgeries.defer_forged_paths(
             context, pair.private, pending, status, sends=sends
         )
