@@ -133,7 +133,7 @@ class FolderSync:
         self._pair: SyncPair | None = None
         self._generation_incremented_at = -_GENERATION_INTERVAL_S
         """Monotonic time of the last increment of the folder's generation."""
-        self._held = ExitStack()
+        self._resources = ExitStack()
 
     async def __aenter__(self) -> Self:
         """Open the folder and its ledger.
@@ -429,7 +429,7 @@ class FolderSync:
             held.callback(PairLock(lock_path(self.ledger)).release)
             self._pair = self._make_pair(held.enter_context(Ledger(self.ledger)))
             held.enter_context(self._pair.root)
-            self._held = held.pop_all()
+            self._resources = held.pop_all()
 
     def _make_pair(self, ledger: Ledger) -> SyncPair:
         if self._private is None and ledger.is_private:
@@ -463,7 +463,7 @@ class FolderSync:
         )
 
     def _close(self) -> None:
-        with self._held:
+        with self._resources:
             if self._pair is not None:
                 self._increment_generation()
         self._pair = None
