@@ -163,7 +163,7 @@ class FolderSync:
                 recorded.
         """
         async with ProgressMeter(self._opened.transfers, report).running() as metered:
-            return await self._run(ScanScope(), metered)
+            return await self._run_until_done(ScanScope(), metered)
 
     async def watch(self, report: Report = discard_event, retry: Retry | None = None) -> None:
         """Sync continuously until cancelled, retrying while the server is unreachable.
@@ -215,7 +215,7 @@ class FolderSync:
 
     # A single run
 
-    async def _run(self, scan_scope: ScanScope, report: Report) -> Outcome:
+    async def _run_until_done(self, scan_scope: ScanScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
         transfers, run = self._opened.transfers, _Run(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))

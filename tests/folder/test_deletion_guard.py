@@ -556,6 +556,6 @@ async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) ->
         await folder.run_once()
         folder._opened.is_watching = True
         a.move("photos", "pictures")  # the event for the new name comes later
-        await folder._run(ScanScope(paths=frozenset({"photos"})), a.events.append)
+        await folder._run_until_done(ScanScope(paths=frozenset({"photos"})), a.events.append)
     assert not has(a, Problem)
     assert (held(a), (await a.synced()).changes) == ({}, 0)

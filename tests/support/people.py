@@ -63,7 +63,7 @@ class Synced:
             )
             async with sync:
                 if look is not None:
-                    return await sync._run(look, self.events.append)
+                    return await sync._run_until_done(look, self.events.append)
                 return await sync.run_once(self.events.append)
 
     def write(self, path: str, text: str) -> None:
