@@ -222,7 +222,7 @@ class FolderSync:
         next_scope: ScanScope | None = scan_scope
         passes, growing = 0, dict[str, float]()
         while next_scope is not None:
-            remaining = await self._pass(next_scope, report, run)
+            remaining = await self._run_pass(next_scope, report, run)
             passes += 1
             next_scope = await self._follow_up_scope(scan_scope, remaining, passes)
             if next_scope is None and remaining.needs_full_pass and not self.options.dry_run:
@@ -297,7 +297,7 @@ class FolderSync:
         """Run one pass and schedule its remaining work for later passes."""
         run = _Run(self._clock.monotonic(), triggers.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
-        remaining = await self._pass(scan_scope, report, run)
+        remaining = await self._run_pass(scan_scope, report, run)
         # Schedule first, so that the end of the pass is not reported as "no work left".
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
         triggers.pass_ended(remaining, self._opened.tries, _now(), is_much=is_much)
@@ -339,7 +339,7 @@ class FolderSync:
 
     # Passes
 
-    async def _pass(self, scan_scope: ScanScope, report: Report, run: "_Run") -> RemainingWork:
+    async def _run_pass(self, scan_scope: ScanScope, report: Report, run: "_Run") -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgency).run()
