@@ -236,7 +236,7 @@ class FolderSync:
             if next_scope is None and not (remaining.needs_full_pass or transfers.is_idle):
                 await transfers.wait_for_finished()
                 next_scope, passes = replace(scan_scope, paths=frozenset(), remote=True), 0
-        return await self._end(run, report)
+        return await self._finish_run(run, report)
 
     async def _follow_up_scope(
         self, scan_scope: ScanScope, remaining: RemainingWork, passes: int
@@ -301,7 +301,7 @@ class FolderSync:
         # Schedule first, so that the end of the pass is not reported as "no work left".
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
         triggers.pass_ended(remaining, self._opened.tries, _now(), is_much=is_much)
-        outcome = await self._end(run, report)
+        outcome = await self._finish_run(run, report)
         triggers.schedule_retries(scan_scope, outcome.problems, _now())
 
     async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
@@ -344,7 +344,7 @@ class FolderSync:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgency).run()
 
-    async def _end(self, run: "_Run", report: Report) -> Outcome:
+    async def _finish_run(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
         for path in run.fixed_paths(self._opened.problem_paths):
             report(Mended(path))
