@@ -348,11 +348,11 @@ class FolderSync:
         """Record and report the outcome of a run."""
         for path in run.fixed_paths(self._opened.problem_paths):
             report(Mended(path))
-        outcome = await bridge.run(self._record_end, run)
+        outcome = await bridge.run(self._record_outcome, run)
         report(PassEnded(outcome))
         return outcome
 
-    def _record_end(self, run: "_Run") -> Outcome:
+    def _record_outcome(self, run: "_Run") -> Outcome:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
         pair.is_generation_current = pair.is_generation_current and not stats.synced_paths
         if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
