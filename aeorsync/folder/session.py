@@ -360,11 +360,11 @@ class FolderSync:
         seconds = self._clock.monotonic() - run.began
         outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
         if not is_dry:
-            self._store_waiting(outcome)
+            self._store_pending_count(outcome)
             self._store_problems(outcome, run)
         return outcome
 
-    def _store_waiting(self, outcome: Outcome) -> None:
+    def _store_pending_count(self, outcome: Outcome) -> None:
         pair, ledger = self._opened, self._opened.ledger
         if pair.waiting:
             pair.waiting &= ledger.pending_paths()
