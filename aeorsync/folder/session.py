@@ -188,7 +188,7 @@ class FolderSync:
             await task_group(
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),
                 listen_to_server(self.client, pair.scope, triggers),
-                self._watch_releases(triggers),
+                self._rescan_after_releases(triggers),
                 poll_confirmations(pair, triggers),
                 self._sync_continuously(triggers, meter, retry or Retry(report)),
             )
@@ -314,7 +314,7 @@ class FolderSync:
                     await triggers.wakeup.wait()
         return scan_scope
 
-    async def _watch_releases(self, triggers: PassTriggers) -> None:
+    async def _rescan_after_releases(self, triggers: PassTriggers) -> None:
         """Request a full scan whenever the user releases held deletions or withheld paths."""
         while True:
             await self._wait_for_release()
