@@ -342,7 +342,7 @@ class FolderSync:
     async def _run_pass(self, scan_scope: ScanScope, report: Report, run: "_Run") -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
-        return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgency).run()
+        return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgent_changes).run()
 
     async def _finish_run(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
@@ -478,7 +478,7 @@ class _Run(msgspec.Struct):
     """
 
     began: float
-    urgency: Urgency = msgspec.field(default_factory=Urgency)
+    urgent_changes: Urgency = msgspec.field(default_factory=Urgency)
     paths: frozenset[str] | None = frozenset()
     stats: PassStats = msgspec.field(default_factory=PassStats)
 
