@@ -346,7 +346,7 @@ class FolderSync:
 
     async def _finish_run(self, run: "_Run", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
-        for path in run.fixed_paths(self._opened.problem_paths):
+        for path in run.pop_fixed_paths(self._opened.problem_paths):
             report(Mended(path))
         outcome = await bridge.run(self._record_outcome, run)
         report(PassEnded(outcome))
@@ -497,7 +497,7 @@ class _Run(msgspec.Struct):
 
         return was_rechecked
 
-    def fixed_paths(self, problem_paths: set[str]) -> list[str]:
+    def pop_fixed_paths(self, problem_paths: set[str]) -> list[str]:
         """Return the paths whose problems are gone, and update the set of problem paths."""
         absent = sorted(problem_paths - self.stats.problems.keys())
         fixed = list(filter(self.make_recheck_test(), absent)) if absent else []
