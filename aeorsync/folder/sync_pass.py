@@ -98,11 +98,11 @@ class SyncPass:
         unclaimed = finished if remaining.needs_full_pass else finished.intersection(remaining.deferred)
         transfers.put_back(unclaimed)
         transfers.discard_finished(finished - unclaimed)
-        self._count_tries()
+        self._report_changing_paths()
         remaining.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")
         return remaining
 
-    def _count_tries(self) -> None:
+    def _report_changing_paths(self) -> None:
         """Report paths that keep changing."""
         retry_paths, tries = self._context.remaining.retry_paths, self._pair.tries
         for path in self._context.stats.synced_paths - retry_paths:
