@@ -90,7 +90,7 @@ class SyncPass:
         if self._scan_scope.paths is not None:
             self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | finished)
         try:
-            await self._run()
+            await self._run_stages()
         except BaseException:
             transfers.put_back(finished)
             raise
@@ -113,7 +113,7 @@ class SyncPass:
                 text = "it is being changed or used by a program; it will be checked again"
                 self._context.report_problem(path, ProblemReason.CHANGING, text)
 
-    async def _run(self) -> None:
+    async def _run_stages(self) -> None:
         pair, scan_scope, context = self._pair, self._scan_scope, self._context
         collector = ChangeCollector(pair, scan_scope, context)
         changes = await collector.run()
