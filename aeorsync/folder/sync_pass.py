@@ -193,7 +193,7 @@ class SyncPass:
         context = self._context
         context.report_problems(plan.problems)
         context.conflict_updates.update(plan.conflict_updates)
-        await bridge.run(self._record_equal, plan)
+        await bridge.run(self._record_equal_paths, plan)
         # A directory can be deleted only after the conflict copies in it, so those steps run last.
         first, last = deleted_directories.split_at_conflicts(plan)
         if first.downloads or first.local_deletes:
@@ -230,7 +230,7 @@ class SyncPass:
             pending = await bridge.run(lambda: {at for at in paths if pending_at(at) is not None})
             transfers.downloads.cancel_except(pending)
 
-    def _record_equal(self, plan: Plan) -> None:
+    def _record_equal_paths(self, plan: Plan) -> None:
         """Record paths at which both sides are equal."""
         # Mark the folder before recording any state, so no other folder is mistaken for it.
         identity.store_id(self._ledger, self._pair.root.ensure_id())
