@@ -128,7 +128,7 @@ class TransferQueue(Generic[T]):
         """Return whether a transfer for a path is running or waiting to be claimed."""
         return path in self._slots
 
-    def claim(self, path: str) -> T | None:
+    def claim_finished(self, path: str) -> T | None:
         """Remove a completed transfer from the queue and return it. The caller closes it.
 
         Returns None if the path has no transfer, or the transfer is still running.
@@ -230,7 +230,7 @@ class TransferQueue(Generic[T]):
             try:
                 if not slot.is_exhausted and not await slot.transfer.transfer_piece():
                     slot.is_exhausted = True
-            except Exception as error:  # noqa: BLE001  # raised again by `claim`
+            except Exception as error:  # noqa: BLE001  # raised again by `claim_finished`
                 slot.is_exhausted, slot.error = True, slot.error or error
             if slot.is_exhausted and slot.in_flight == 1:
                 await self._end(slot)
@@ -238,11 +238,11 @@ class TransferQueue(Generic[T]):
             slot.in_flight -= 1
 
     async def _end(self, slot: _Slot[T]) -> None:
-        """End a transfer that has no pieces left. Errors are raised later by `claim`."""
+        """End a transfer that has no pieces left. Errors are raised later by `claim_finished`."""
         try:
             if slot.error is None and slot not in self._cancelled:
                 await slot.transfer.finish()
-        except Exception as error:  # noqa: BLE001  # raised again by `claim`
+        except Exception as error:  # noqa: BLE001  # raised again by `claim_finished`
             slot.error = error
         if slot.error is not None and slot not in self._cancelled:
             with suppress(Exception):  # the first error is the one to report

@@ -220,7 +220,7 @@ class _Pull:
         context, queue = self._context, self._context.transfers.downloads
         self._progress.exclude_large_file(step.remote.size)
         try:
-            done: LargeDownload | None = queue.claim(step.path)
+            done: LargeDownload | None = queue.claim_finished(step.path)
         except PER_FILE_ERRORS as error:
             self._writer.report_failure(step.path, error)
             return

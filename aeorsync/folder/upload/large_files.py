@@ -309,7 +309,7 @@ class LargeUploads:
         """Return a finished upload, or make sure that one is running."""
         context, queue = self._context, self._context.transfers.uploads
         try:
-            done: LargeUpload | None = queue.claim(step.path)
+            done: LargeUpload | None = queue.claim_finished(step.path)
         except StaleError:
             context.remaining.retry_paths.add(step.path)
             return None
