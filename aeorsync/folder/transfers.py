@@ -144,7 +144,7 @@ class TransferQueue(Generic[T]):
             raise slot.error
         return slot.transfer
 
-    def put_back(self, transfer: T) -> None:
+    def requeue_finished(self, transfer: T) -> None:
         """Let a claimed transfer be claimed again later."""
         self._slots[transfer.path] = _Slot(transfer, is_exhausted=True, has_ended=True)
         self._on_end(transfer.path)

@@ -303,7 +303,7 @@ class LargeUploads:
     def put_back(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
         for path in self.completed.keys() & set(paths):
-            self._context.transfers.uploads.put_back(self.completed[path])
+            self._context.transfers.uploads.requeue_finished(self.completed[path])
 
     def _claim(self, step: Upload) -> LargeUpload | None:
         """Return a finished upload, or make sure that one is running."""
