@@ -112,7 +112,7 @@ class TransferQueue(Generic[T]):
         ``no_small_files`` is set while no pass is transferring small files. ``on_end`` is called with the
         path of each transfer that completes or fails.
         """
-        self._clear = no_small_files
+        self._no_small_files = no_small_files
         self._on_end = on_end
         self._slots: dict[str, _Slot[T]] = {}
         self._cancelled: list[_Slot[T]] = []
@@ -225,7 +225,7 @@ class TransferQueue(Generic[T]):
         """Transfer one piece, and end the transfer after the last piece."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_MAX_YIELD_S):
-                await self._clear.wait()
+                await self._no_small_files.wait()
         try:
             try:
                 if not slot.is_exhausted and not await slot.transfer.transfer_piece():
