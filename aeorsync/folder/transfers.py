@@ -159,7 +159,7 @@ class TransferQueue(Generic[T]):
         if slot is None or not can_reuse(slot.transfer):
             self.cancel(path)
             self._slots[path] = _Slot(make())
-            self._schedule()
+            self._start_next_pieces()
 
     def cancel(self, path: str) -> None:
         """Cancel the transfer for a path."""
@@ -196,7 +196,7 @@ class TransferQueue(Generic[T]):
                 with suppress(AeorError):
                     await slot.transfer.close()
 
-    def _schedule(self) -> None:
+    def _start_next_pieces(self) -> None:
         while len(self._tasks) < IN_FLIGHT:
             taken = {slot.transfer.path for slot in self._cancelled}
             open_ = [
@@ -218,7 +218,7 @@ class TransferQueue(Generic[T]):
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled():
-            self._schedule()
+            self._start_next_pieces()
             task.result()
 
     async def _transfer_piece(self, slot: _Slot[T]) -> None:
