@@ -168,7 +168,7 @@ class TransferQueue(Generic[T]):
             slot.is_exhausted = True
             self._cancelled.append(slot)
             if not slot.in_flight:
-                self._start(self._close_cancelled(slot))
+                self._start_task(self._close_cancelled(slot))
 
     def cancel_except(
         self, wanted: AbstractSet[str], scanned: AbstractSet[str] | None = None
@@ -208,9 +208,9 @@ class TransferQueue(Generic[T]):
                 return
             slot = min(open_, key=lambda one: one.transfer.size - one.transfer.done)
             slot.in_flight += 1
-            self._start(self._transfer_piece(slot))
+            self._start_task(self._transfer_piece(slot))
 
-    def _start(self, coroutine: Coroutine[None, None, None]) -> None:
+    def _start_task(self, coroutine: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
