@@ -233,11 +233,11 @@ class TransferQueue(Generic[T]):
             except Exception as error:  # noqa: BLE001  # raised again by `claim_finished`
                 slot.is_exhausted, slot.error = True, slot.error or error
             if slot.is_exhausted and slot.in_flight == 1:
-                await self._end(slot)
+                await self._finish_transfer(slot)
         finally:
             slot.in_flight -= 1
 
-    async def _end(self, slot: _Slot[T]) -> None:
+    async def _finish_transfer(self, slot: _Slot[T]) -> None:
         """End a transfer that has no pieces left. Errors are raised later by `claim_finished`."""
         try:
             if slot.error is None and slot not in self._cancelled:
