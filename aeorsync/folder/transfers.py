@@ -270,13 +270,13 @@ class TransferManager:
 
     def __init__(self, clock: WallClock) -> None:
         self.request_sizer = RequestSizer(clock)
-        self._clear = asyncio.Event()
-        self._clear.set()
+        self._no_small_files = asyncio.Event()
+        self._no_small_files.set()
         self._ready: set[str] = set()
         self.wakeup = asyncio.Event()
         # `LargeUpload` and `LargeDownload`, whose modules import this one.
-        self.uploads: TransferQueue[Any] = TransferQueue(self._clear, self._on_finished)
-        self.downloads: TransferQueue[Any] = TransferQueue(self._clear, self._on_finished)
+        self.uploads: TransferQueue[Any] = TransferQueue(self._no_small_files, self._on_finished)
+        self.downloads: TransferQueue[Any] = TransferQueue(self._no_small_files, self._on_finished)
 
     @property
     def is_idle(self) -> bool:
@@ -286,11 +286,11 @@ class TransferManager:
     @contextmanager
     def prioritize_small_files(self) -> Iterator[None]:
         """Let small files go first while the block runs."""
-        self._clear.clear()
+        self._no_small_files.clear()
         try:
             yield
         finally:
-            self._clear.set()
+            self._no_small_files.set()
 
     @property
     def has_finished(self) -> bool:
