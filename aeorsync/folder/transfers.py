@@ -272,7 +272,7 @@ class TransferManager:
         self.request_sizer = RequestSizer(clock)
         self._no_small_files = asyncio.Event()
         self._no_small_files.set()
-        self._ready: set[str] = set()
+        self._finished_paths: set[str] = set()
         self.wakeup = asyncio.Event()
         # `LargeUpload` and `LargeDownload`, whose modules import this one.
         self.uploads: TransferQueue[Any] = TransferQueue(self._no_small_files, self._on_finished)
@@ -295,22 +295,22 @@ class TransferManager:
     @property
     def has_finished(self) -> bool:
         """Whether `pop_finished` would return any paths."""
-        return bool(self._ready)
+        return bool(self._finished_paths)
 
     async def wait_for_finished(self) -> None:
         """Wait until a transfer has ended."""
-        while not self._ready:
+        while not self._finished_paths:
             self.wakeup.clear()
             await self.wakeup.wait()
 
     def pop_finished(self) -> frozenset[str]:
         """Return the paths whose transfers have ended since the last call."""
-        ready, self._ready = frozenset(self._ready), set()
+        ready, self._finished_paths = frozenset(self._finished_paths), set()
         return ready
 
     def put_back(self, paths: Iterable[str]) -> None:
         """Make `pop_finished` return these paths again."""
-        self._ready.update(paths)
+        self._finished_paths.update(paths)
 
     def discard_finished(self, paths: Iterable[str]) -> None:
         """Discard the completed, unclaimed transfers for the given paths."""
@@ -324,5 +324,5 @@ class TransferManager:
         await self.downloads.close()
 
     def _on_finished(self, path: str) -> None:
-        self._ready.add(path)
+        self._finished_paths.add(path)
         self.wakeup.set()
