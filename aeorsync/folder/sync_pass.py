@@ -92,11 +92,11 @@ class SyncPass:
         try:
             await self._run_stages()
         except BaseException:
-            transfers.put_back(finished)
+            transfers.requeue_finished(finished)
             raise
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
         unclaimed = finished if remaining.needs_full_pass else finished.intersection(remaining.deferred)
-        transfers.put_back(unclaimed)
+        transfers.requeue_finished(unclaimed)
         transfers.discard_finished(finished - unclaimed)
         self._report_changing_paths()
         remaining.root_hash = await bridge.run(lambda: self._ledger.journal.cursor or "")

@@ -308,7 +308,7 @@ class TransferManager:
         ready, self._finished_paths = frozenset(self._finished_paths), set()
         return ready
 
-    def put_back(self, paths: Iterable[str]) -> None:
+    def requeue_finished(self, paths: Iterable[str]) -> None:
         """Make `pop_finished` return these paths again."""
         self._finished_paths.update(paths)
 
