@@ -80,13 +80,13 @@ class RootSettings(msgspec.Struct, frozen=True):
         tag: The tag in the names of temporary files.
         device: Device of the root. Entries on other devices are not synced.
         mode: Permission bits that new entries may have.
-        leads_to: Tests whether a path from the root still leads to an open directory.
+        path_resolves_to: Tests whether a path from the root still leads to an open directory.
     """
 
     tag: str
     device: int
     mode: int
-    leads_to: Callable[[str, os.stat_result], bool]
+    path_resolves_to: Callable[[str, os.stat_result], bool]
     chunking: Chunking = PLAIN
 
 
@@ -564,7 +564,7 @@ class Directory:
 
     def _require_not_moved(self) -> None:
         """Raise if the directory was moved, because it may now be outside the root."""
-        if not self.settings.leads_to(self.path, self._stat_self):
+        if not self.settings.path_resolves_to(self.path, self._stat_self):
             shown = local.printable(self.path)
             raise ChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 
