@@ -105,7 +105,7 @@ class LocalMetadata(NamedTuple):
     attributes: tuple[tuple[str, bytes], ...] = ()
 
     @classmethod
-    def of(cls, handle: int) -> "LocalMetadata":
+    def from_descriptor(cls, handle: int) -> "LocalMetadata":
         """Return the metadata of an open file."""
         found = os.fstat(handle)
         acl = b""
@@ -232,7 +232,7 @@ class Directory:
         """Return the inheritable metadata of a file, or None if it does not exist."""
         try:
             with self.open(name) as handle:
-                return LocalMetadata.of(handle)
+                return LocalMetadata.from_descriptor(handle)
         except FileNotFoundError:
             return None
         except PermissionError:
@@ -418,7 +418,7 @@ class Directory:
                 with closing(self.stage()) as staged:
                     while data := os.pread(handle, _PIECE, staged.size):
                         staged.write(data)
-                    inherited = LocalMetadata.of(handle)
+                    inherited = LocalMetadata.from_descriptor(handle)
                     staged.finish(
                         mtime_ns, executable=executable, inherited=inherited, closed=closed, opened=opened
                     )
