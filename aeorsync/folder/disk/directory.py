@@ -299,10 +299,10 @@ class Directory:
         except OSError as error:
             if error.errno not in {errno.ENOTEMPTY, errno.EEXIST}:
                 raise
-            return self._remove_copied(name)
+            return self._remove_if_only_id_file(name)
         return True
 
-    def _remove_copied(self, name: str) -> bool:
+    def _remove_if_only_id_file(self, name: str) -> bool:
         """Remove a directory whose only entry is the ID file of a copied synced folder."""
         with Handle(os.open(name, OPEN_FOLDER, dir_fd=self.handle)) as handle:
             if any(entry.name != temp_names.ID_FILE for entry in entries(handle)):
