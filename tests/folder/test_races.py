@@ -61,7 +61,7 @@ def every_change(root: SafeRoot, number: int) -> None:
     """Perform each file system operation that a sync can perform, once."""
     name = f"file{number % 7}"
     with root.folder("a/b") as folder, disk_errors("a/b"):
-        with closing(folder.stage()) as staged:
+        with closing(folder.create_staged_file()) as staged:
             staged.write(b"theirs")
             staged.finish(number, executable=True)
             placed = folder.place(staged, name, folder.fingerprint(name))

@@ -123,14 +123,14 @@ async def test_cancelling_at_the_start_of_a_large_download_leaves_no_file_open(
 ) -> None:
     a.write("film", big[:1_000_000])
     await a.synced()
-    has_begun, stage = threading.Event(), Directory.stage
+    has_begun, stage = threading.Event(), Directory.create_staged_file
 
     def slowly(folder: Directory) -> StagedFile:
         has_begun.set()
         time.sleep(0.3)
         return stage(folder)
 
-    with patch.object(Directory, "stage", slowly):
+    with patch.object(Directory, "create_staged_file", slowly):
         async with b.opened() as folder:
             syncing = asyncio.create_task(folder.run_once())
             await asyncio.to_thread(has_begun.wait)

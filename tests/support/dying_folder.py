@@ -55,7 +55,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
             if verb == "remove":
                 folder.remove("file", seen)
             else:
-                staged = folder.stage()
+                staged = folder.create_staged_file()
                 staged.write(b"theirs")
                 staged.finish(5, executable=False)
                 folder.place(staged, "file", seen)

@@ -84,7 +84,7 @@ class World:
 
 def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = "theirs") -> None:
     """Put a file in the place of what was seen there, as a download does."""
-    with closing(folder.stage()) as staged:
+    with closing(folder.create_staged_file()) as staged:
         staged.write(text.encode())
         staged.finish(1_000_000_007, executable=False)
         folder.place(staged, name, expected)

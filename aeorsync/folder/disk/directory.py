@@ -310,7 +310,7 @@ class Directory:
             os.unlink(temp_names.ID_FILE, dir_fd=handle)
         return self.remove_folder(name)
 
-    def stage(self) -> StagedFile:
+    def create_staged_file(self) -> StagedFile:
         """Create an empty file under a temporary name, accessible only to its owner."""
         name = temp_names.staged_name(self.settings.tag)
         handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
@@ -415,7 +415,7 @@ class Directory:
             if Fingerprint.of(found) != expected:
                 self._raise_changed(name)
             if found.st_nlink > 1:
-                with closing(self.stage()) as staged:
+                with closing(self.create_staged_file()) as staged:
                     while data := os.pread(handle, _PIECE, staged.size):
                         staged.write(data)
                     inherited = LocalMetadata.from_descriptor(handle)

@@ -202,7 +202,7 @@ def write_attribute(top: Directory, name: str, text: str) -> bool:
 
 def write_file(top: Directory, name: str, text: str, move_into_place: Callable[..., object]) -> None:
     """Write a world-readable file. ``move_into_place`` is a function of `rename`."""
-    with closing(top.stage()) as staged:
+    with closing(top.create_staged_file()) as staged:
         staged.write(text.encode())
         with suppress(OSError):  # we own the file, so this disk has no modes
             os.fchmod(staged.handle, 0o644)

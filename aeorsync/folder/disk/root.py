@@ -155,7 +155,7 @@ class SafeRoot:
         kind = mounts.kind(self._handle)
         if mounts.is_linux(kind) or kind in _UNDATED:
             return kind not in _UNDATED
-        with self.folder() as top, suppress(OSError), closing(top.stage()) as staged:
+        with self.folder() as top, suppress(OSError), closing(top.create_staged_file()) as staged:
             os.utime(staged.handle, ns=(_LONG_AGO_NS, _LONG_AGO_NS))
             seen = os.stat(staged.name, dir_fd=top.handle)
             return seen.st_ctime_ns != seen.st_mtime_ns
@@ -345,7 +345,7 @@ def _umask() -> int:
 
 def _supports_chmod(top: Directory) -> bool:
     """Whether a disk lets us set permissions; True where that cannot be tried."""
-    with suppress(OSError), closing(top.stage()) as staged:
+    with suppress(OSError), closing(top.create_staged_file()) as staged:
         try:
             os.fchmod(staged.handle, 0o644)
         except OSError:
@@ -380,7 +380,7 @@ class DiskClock:
             self._measured_at_ns is None or abs(now - self._measured_at_ns) > _CLOCK_OFFSET_TTL_NS
         ):
             with suppress(AeorError, OSError), self._root.folder() as top:
-                with closing(top.stage()) as staged:
+                with closing(top.create_staged_file()) as staged:
                     dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
                 self._offset_ns = dated - self._clock.now_ns()
             # A disk that cannot be written to is asked again later, too.

@@ -218,7 +218,7 @@ class _Download:
 
     def _open(self, folder: Directory) -> _PartialFile:
         self.context.root.require_free_space(self.path, self.size)
-        return _PartialFile(folder.stage())
+        return _PartialFile(folder.create_staged_file())
 
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
         with ChunkSources(self.context.root, chunks, self._on_disk) as sources:

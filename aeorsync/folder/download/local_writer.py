@@ -491,7 +491,7 @@ class DownloadBatch:
         data, packed = _assemble(download, sources)
         folder = self.folders.parent_of(download.path)
         with disk_errors(download.path):
-            file = folder.stage()
+            file = folder.create_staged_file()
             try:
                 file.write(data)
                 set_metadata(folder, download, file)

@@ -281,7 +281,7 @@ class _RepositoryMerge:
             for ancestor in reversed(list(local.path_and_ancestors(local.parent(path)))):
                 with root.at(ancestor) as (above, own):
                     above.make_folder(own)
-            with root.at(path) as (folder, own), closing(folder.stage()) as staged:
+            with root.at(path) as (folder, own), closing(folder.create_staged_file()) as staged:
                 staged.write(f"{tip}\n".encode())
                 staged.finish(self._context.began_ns, executable=False)
                 staged.sync()

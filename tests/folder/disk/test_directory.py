@@ -94,7 +94,7 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     secret = root.path / "secret"
     secret.write_text("old")
     secret.chmod(0o4640)
-    with closing(folder.stage()) as staged:
+    with closing(folder.create_staged_file()) as staged:
         assert (root.path / staged.name).stat().st_mode & 0o777 == 0o600
         staged.finish(5, executable=True, inherited=folder.access("secret"))
         folder.place(staged, "secret", folder.fingerprint("secret"))
@@ -116,7 +116,7 @@ def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
     people = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *one) for one in rights)
     os.setxattr(plan, "system.posix_acl_access", people)
     before = owners(plan.stat())
-    with closing(folder.stage()) as staged:
+    with closing(folder.create_staged_file()) as staged:
         staged.finish(5, executable=False, inherited=folder.access("plan"))
         folder.place(staged, "plan", folder.fingerprint("plan"))
     assert (plan.read_bytes(), owners(plan.stat())) == (b"", before)
@@ -197,7 +197,7 @@ def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
 def test_a_staged_file_is_not_resumed_if_it_is_hard_linked_or_a_symlink(
     root: SafeRoot, folder: Directory, tmp_path: Path
 ) -> None:
-    with closing(folder.stage()) as staged:
+    with closing(folder.create_staged_file()) as staged:
         staged.write(b"half")
         name, staged.name = staged.name, ""  # keeps the file on close
     with closing(folder.reopen_staged(name)) as again:
@@ -256,7 +256,7 @@ def test_a_replaced_file_keeps_its_extended_attributes(
     for name, value in attributes.items():
         os.setxattr(tagged, name, value)
     tagged.chmod(mode)
-    with closing(folder.stage()) as staged:
+    with closing(folder.create_staged_file()) as staged:
         staged.write(b"new")
         staged.finish(5, executable=False, inherited=folder.access("tagged"))
         folder.place(staged, "tagged", folder.fingerprint("tagged"))
@@ -272,6 +272,6 @@ def test_a_replaced_file_loses_its_capability_and_ima_attributes(
     monkeypatch.setattr(os, "listxattr", lambda _: names)
     monkeypatch.setattr(os, "getxattr", lambda *_: b"value")
     monkeypatch.setattr(os, "setxattr", written := Mock())
-    with closing(folder.stage()) as staged:
+    with closing(folder.create_staged_file()) as staged:
         staged.finish(5, executable=True, inherited=folder.access("tool"))
     assert {call.args[1] for call in written.call_args_list}.intersection(names) == {"user.tag"}
