@@ -67,7 +67,7 @@ def every_change(root: SafeRoot, number: int) -> None:
             placed = folder.place(staged, name, folder.fingerprint(name))
         folder.touch(name, placed, number + 1, executable=False)
         folder.make_folder("inner")
-        with closing(folder.stage_link("/nowhere", number)) as link:
+        with closing(folder.create_staged_symlink("/nowhere", number)) as link:
             folder.place(link, "link", folder.fingerprint("link"))
         os.close(folder.open(name))
         if number % 3 == 0 and (seen := folder.fingerprint(name)):

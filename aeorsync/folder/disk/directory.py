@@ -335,7 +335,7 @@ class Directory:
             self.handle, name, handle, local.inode(seen), self.settings.mode, seen.st_size
         )
 
-    def stage_link(self, target: str, mtime_ns: int) -> StagedFile:
+    def create_staged_symlink(self, target: str, mtime_ns: int) -> StagedFile:
         """Create a symlink under a temporary name."""
         name = temp_names.staged_name(self.settings.tag)
         try:

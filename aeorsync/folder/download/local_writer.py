@@ -221,7 +221,7 @@ class LocalWriter:
             folder, remote_state = folders.parent_of(download.path), download.remote
             expected = self._prepare_target(folder, download)
             with closing(
-                folder.stage_link(remote_state.content.decode(), remote_state.mtime_ns)
+                folder.create_staged_symlink(remote_state.content.decode(), remote_state.mtime_ns)
             ) as staged:
                 fingerprint = folder.place(staged, local.name(download.path), expected)
             return {download.path: self._synced_state(fingerprint, download, b"")}

@@ -126,7 +126,7 @@ def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
 def test_symlinks_are_placed_and_moved_and_only_empty_directories_are_removed(
     root: SafeRoot, folder: Directory
 ) -> None:
-    with closing(folder.stage_link("/nowhere", 5)) as staged:
+    with closing(folder.create_staged_symlink("/nowhere", 5)) as staged:
         placed = folder.place(staged, "link", None)
     assert placed.mtime_ns == 5
     folder.make_folder("a")
