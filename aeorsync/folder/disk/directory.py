@@ -362,7 +362,7 @@ class Directory:
         self._require_not_moved()
         staged.folder = self.handle
         if expected is None:
-            self._put_new(staged, name)
+            self._install_new(staged, name)
         else:
             self._put_over(staged, name, expected)
         installed = self.fingerprint(name)
@@ -466,7 +466,7 @@ class Directory:
             self._raise_changed(name)
         return temp_name
 
-    def _put_new(self, staged: StagedFile, name: str) -> None:
+    def _install_new(self, staged: StagedFile, name: str) -> None:
         try:
             inode = rename.rename_new(self.handle, staged.name, self.handle, name)
             staged.inode = inode or staged.inode
@@ -515,7 +515,7 @@ class Directory:
         temp_name = self._rename_to_temp(name, expected)
         try:
             # After a crash here, the next run gives the user's file its name back.
-            self._put_new(staged, name)
+            self._install_new(staged, name)
         except OSError:
             self.restore_name(temp_name, name)
             raise
