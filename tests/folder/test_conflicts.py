@@ -428,13 +428,13 @@ def test_a_download_moved_away_immediately_deletes_no_replaced_version(
     a.write("hot", "of a")
     b.write("hot", "of b, which is newer")
     sync(a, b)
-    put = Directory._put_over
+    put = Directory._replace_entry
 
     def put_and_move(*given: object) -> None:
         put(*given)  # type: ignore[arg-type]
         monkeypatch.undo()
         a.move("hot", "moved")
 
-    monkeypatch.setattr(Directory, "_put_over", put_and_move)
+    monkeypatch.setattr(Directory, "_replace_entry", put_and_move)
     sync(a, b, a, b)
     assert set(a.held) == set(b.held) == {"of a", "of b, which is newer"}

@@ -364,7 +364,7 @@ class Directory:
         if expected is None:
             self._install_new(staged, name)
         else:
-            self._put_over(staged, name, expected)
+            self._replace_entry(staged, name, expected)
         installed = self.fingerprint(name)
         if installed is None or installed.inode != staged.inode:
             self._raise_changed(name, ReplacedError)
@@ -488,7 +488,7 @@ class Directory:
             undo(name, dir_fd=self.handle)
             raise
 
-    def _put_over(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
+    def _replace_entry(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
         self._require_unchanged(name, expected)
         self.require_exact(name, in_any_form=True)
         # A crash from here on may leave the user's file under this name. Its inode identifies it.
