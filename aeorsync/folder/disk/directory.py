@@ -499,7 +499,7 @@ class Directory:
             with self._missing_as_changed(name):
                 rename.exchange(self.handle, exchange_name, self.handle, name)
         except rename.NoExchangeError:
-            self._put_over_without_exchange(staged, name, expected)
+            self._replace_without_exchange(staged, name, expected)
             return
         if self._is_unchanged(exchange_name, expected):
             os.unlink(exchange_name, dir_fd=self.handle)
@@ -508,7 +508,7 @@ class Directory:
         self._put_back(staged, name)
         self._raise_changed(name)
 
-    def _put_over_without_exchange(
+    def _replace_without_exchange(
         self, staged: StagedFile, name: str, expected: Fingerprint
     ) -> None:
         """Replace an entry without an atomic exchange. The name is briefly missing."""
