@@ -505,7 +505,7 @@ class Directory:
             os.unlink(exchange_name, dir_fd=self.handle)
             staged.name = ""
             return
-        self._put_back(staged, name)
+        self._undo_exchange(staged, name)
         self._raise_changed(name)
 
     def _replace_without_exchange(
@@ -524,7 +524,7 @@ class Directory:
             raise
         os.unlink(temp_name, dir_fd=self.handle)
 
-    def _put_back(self, staged: StagedFile, name: str) -> None:
+    def _undo_exchange(self, staged: StagedFile, name: str) -> None:
         """Undo a swap whose replaced entry was not the expected one."""
         exchange_name, staged.name = staged.name, ""
         with suppress(FileNotFoundError):
