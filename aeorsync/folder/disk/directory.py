@@ -279,7 +279,7 @@ class Directory:
         try:
             os.mkdir(name, restrict_mode(0o777, closed), dir_fd=self.handle)
         except FileExistsError:
-            self.require_exact(name)
+            self.require_exact_name(name)
             if self.fingerprint(name) != local.FOLDER:
                 self._raise_changed(name)
         except FileNotFoundError:
@@ -384,7 +384,7 @@ class Directory:
             with self._missing_as_changed(name):
                 inode = rename.rename_new(self.handle, name, folder.handle, to_name)
         except FileExistsError:
-            folder.require_exact(to_name)
+            folder.require_exact_name(to_name)
             folder._raise_changed(to_name)  # noqa: SLF001 - a folder like this one
         found = folder.fingerprint(to_name)
         if found is not None and not found.equals_ignoring_ctime(expected.with_inode(inode)):
@@ -471,7 +471,7 @@ class Directory:
             inode = rename.rename_new(self.handle, staged.name, self.handle, name)
             staged.inode = inode or staged.inode
         except FileExistsError:
-            self.require_exact(name)
+            self.require_exact_name(name)
             self._raise_changed(name)
         except FileNotFoundError:
             if self.stat(staged.name) is None:
@@ -490,7 +490,7 @@ class Directory:
 
     def _replace_entry(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
         self._require_unchanged(name, expected)
-        self.require_exact(name, in_any_form=True)
+        self.require_exact_name(name, in_any_form=True)
         # A crash from here on may leave the user's file under this name. Its inode identifies it.
         exchange_name = temp_names.exchange_name(self.settings.tag, staged.inode)
         rename.replace(self.handle, staged.name, self.handle, exchange_name)
@@ -568,7 +568,7 @@ class Directory:
             shown = local.printable(self.path)
             raise ChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 
-    def require_exact(self, name: str, *, in_any_form: bool = False) -> None:
+    def require_exact_name(self, name: str, *, in_any_form: bool = False) -> None:
         """Raise `NameTakenError` if the file system resolves a name to another entry."""
         if names.is_misnamed(self.handle, name, in_any_form=in_any_form):
             shown = local.printable(local.join(self.path, name))

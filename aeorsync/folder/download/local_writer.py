@@ -178,7 +178,7 @@ class LocalWriter:
             if context.ledger.synced_state(path) is None and context.root.exists(path):
                 try:
                     with context.root.at(path) as (above, name):
-                        above.require_exact(name, in_any_form=True)
+                        above.require_exact_name(name, in_any_form=True)
                 except NameTakenError as error:
                     refused.add(path)
                     context.report_problem(path, ProblemReason.CLASH, error.message)
