@@ -117,7 +117,7 @@ class ChunkSources:
                 if self._open_files:
                     # Files are read one after the other: keep only one open.
                     os.close(self._open_files.popitem()[1])
-                handle = self._parents.folder_of(location.path).open(name(location.path))
+                handle = self._parents.open_parent(location.path).open(name(location.path))
                 self._open_files[location.path] = handle
             return read_range(handle, location.chunk_range, self._chunking)[0]
         except (AeorError, OSError):

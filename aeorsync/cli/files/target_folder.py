@@ -119,11 +119,11 @@ class TargetFolder:
             self._skip_with_problem(path, f"{self._flaws[path]} It stays on the server.")
             return None
         folder, name = local.parent(path), local.name(path)
-        seen = held.folder_of(path).stat(name) if name in self._names_in(folder) else None
+        seen = held.open_parent(path).stat(name) if name in self._names_in(folder) else None
         if seen is None:
             return Download(path, remote, None, None)
         here = Fingerprint.of(seen)
-        if here is not None and _is_same(held.folder_of(path), name, here, remote):
+        if here is not None and _is_same(held.open_parent(path), name, here, remote):
             self._report.skipped += here.kind is not Kind.DIRECTORY
             return None
         obstacle = self._reason_not_to_replace(here, remote)

@@ -64,7 +64,7 @@ def read_files(
     with ParentDirectoryCache(root) as parents:
         for path, fingerprint in fingerprints.items():
             try:
-                folder = parents.folder_of(path)
+                folder = parents.open_parent(path)
                 with disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
                     if keep_data:
                         data = os.pread(handle, fingerprint.size, 0)
@@ -164,7 +164,7 @@ class ParentDirectoryCache:
     def __exit__(self, *_: object) -> None:
         self._close()
 
-    def folder_of(self, path: str) -> Directory:
+    def open_parent(self, path: str) -> Directory:
         """Return the folder that holds a path, as `SafeRoot.folder`; valid until the next call."""
         parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
@@ -183,7 +183,7 @@ def _read_ranges(
     parents: ParentDirectoryCache, source: Upload, ranges: list[ChunkRange]
 ) -> list[Chunk]:
     # `read_range` checks each chunk's hash, so it does not matter what else has changed.
-    folder = parents.folder_of(source.path)
+    folder = parents.open_parent(source.path)
     with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
         return [
             pack(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges
@@ -202,7 +202,7 @@ def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     with ParentDirectoryCache(root) as parents:
         for path in paths:
             try:
-                seen = parents.folder_of(path).stat(local.name(path))
+                seen = parents.open_parent(path).stat(local.name(path))
             except (AeorError, OSError):
                 continue  # the upload reports it
             if seen is not None:
