@@ -293,13 +293,13 @@ class FileChunker:
             self.size += len(piece)
             views = list(chunker.feed(piece))
             named = self._wait()
-            self._ahead = _hash_thread_pool().submit(self._name, piece, views)
+            self._ahead = _hash_thread_pool().submit(self._hash_piece, piece, views)
             yield from named
         yield from self._wait()
         if rest := chunker.finish():
             yield _make_chunk(rest, self._chunking)
 
-    def _name(self, piece: bytes, views: Iterable[memoryview]) -> list[Cut]:
+    def _hash_piece(self, piece: bytes, views: Iterable[memoryview]) -> list[Cut]:
         self._whole.update(piece)
         return [_make_chunk(view, self._chunking) for view in views]
 
