@@ -292,10 +292,10 @@ class FileChunker:
         for piece in _pieces(self._handle, self._max_bytes):
             self.size += len(piece)
             views = list(chunker.feed(piece))
-            named = self._wait()
+            named = self._wait_for_hashed_chunks()
             self._ahead = _hash_thread_pool().submit(self._hash_piece, piece, views)
             yield from named
-        yield from self._wait()
+        yield from self._wait_for_hashed_chunks()
         if rest := chunker.finish():
             yield _make_chunk(rest, self._chunking)
 
@@ -303,7 +303,7 @@ class FileChunker:
         self._whole.update(piece)
         return [_make_chunk(view, self._chunking) for view in views]
 
-    def _wait(self) -> list[Cut]:
+    def _wait_for_hashed_chunks(self) -> list[Cut]:
         """Return the chunks of the last piece, once it is hashed."""
         ahead, self._ahead = self._ahead, None
         return [] if ahead is None else ahead.result()
