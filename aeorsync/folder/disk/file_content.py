@@ -278,7 +278,7 @@ class FileChunker:
         self._chunking = chunking
         self._max_bytes = max_bytes
         self._whole = hasher()
-        self._ahead: Future[list[Cut]] | None = None
+        self._pending_hash: Future[list[Cut]] | None = None
         self.size = 0
 
     @property
@@ -293,7 +293,7 @@ class FileChunker:
             self.size += len(piece)
             views = list(chunker.feed(piece))
             named = self._wait_for_hashed_chunks()
-            self._ahead = _hash_thread_pool().submit(self._hash_piece, piece, views)
+            self._pending_hash = _hash_thread_pool().submit(self._hash_piece, piece, views)
             yield from named
         yield from self._wait_for_hashed_chunks()
         if rest := chunker.finish():
@@ -305,7 +305,7 @@ class FileChunker:
 
     def _wait_for_hashed_chunks(self) -> list[Cut]:
         """Return the chunks of the last piece, once it is hashed."""
-        ahead, self._ahead = self._ahead, None
+        ahead, self._pending_hash = self._pending_hash, None
         return [] if ahead is None else ahead.result()
 
 
