@@ -277,14 +277,14 @@ class FileChunker:
         self._handle = handle
         self._chunking = chunking
         self._max_bytes = max_bytes
-        self._whole = hasher()
+        self._file_hasher = hasher()
         self._pending_hash: Future[list[Cut]] | None = None
         self.size = 0
 
     @property
     def hash(self) -> bytes:
         """The hash of the whole file; valid after the last chunk."""
-        return self._whole.digest()
+        return self._file_hasher.digest()
 
     def chunks(self) -> Iterator[Cut]:
         """Yield the chunks; their bytes are never overwritten."""
@@ -300,7 +300,7 @@ class FileChunker:
             yield _make_chunk(rest, self._chunking)
 
     def _hash_piece(self, piece: bytes, views: Iterable[memoryview]) -> list[Cut]:
-        self._whole.update(piece)
+        self._file_hasher.update(piece)
         return [_make_chunk(view, self._chunking) for view in views]
 
     def _wait_for_hashed_chunks(self) -> list[Cut]:
