@@ -73,7 +73,7 @@ class KnownPair:
                 SafeRoot(local, "0" * 8, self._root).close()
             return
         with suppress(RootGoneError), SafeRoot(local, "0" * 8, self._root) as root:
-            if self._root or root.id.mark or os.listdir(local):  # noqa: PTH208
+            if self._root or root.id.folder_id or os.listdir(local):  # noqa: PTH208
                 return
         raise RootGoneError(
             f"{local} is missing or may not be the folder that was synced, and its sync records"

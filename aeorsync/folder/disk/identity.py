@@ -60,7 +60,7 @@ class RootId(msgspec.Struct, frozen=True):
 
     inode: int
     system: int
-    mark: str = ""
+    folder_id: str = ""
 
     @classmethod
     def parse(cls, text: str, folder_id: str = "") -> "RootId":
@@ -79,10 +79,10 @@ class RootId(msgspec.Struct, frozen=True):
     def is_at(self, folder: int, found: "RootId") -> bool:
         """Whether an open folder, whose identity is ``found``, is this one; see the top."""
         is_as_before = (self.inode, self.system) == (found.inode, found.system)
-        if not self.mark:
+        if not self.folder_id:
             return is_as_before
-        if found.mark != self.mark:
-            return not found.mark and is_as_before and mounts.is_linux(mounts.kind(folder))
+        if found.folder_id != self.folder_id:
+            return not found.folder_id and is_as_before and mounts.is_linux(mounts.kind(folder))
         if is_as_before:
             return True
         kind = mounts.kind(folder)
@@ -129,7 +129,7 @@ def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
     """
     with suppress(AeorError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
-        if wanted is None or not wanted.mark or _root_id_at(now) != wanted:
+        if wanted is None or not wanted.folder_id or _root_id_at(now) != wanted:
             return False
         return _root_id_at(before) != wanted or before.samefile(now)
     return False
@@ -156,7 +156,7 @@ def store_id(ledger: Ledger, found: RootId) -> None:
     if stored_id(ledger) != found:
         with ledger.transaction():
             ledger.journal.root = str(found)
-            ledger.journal.folder_id = found.mark or None
+            ledger.journal.folder_id = found.folder_id or None
 
 
 def assign_id(top: Directory, folder_id: str) -> str:

@@ -165,12 +165,12 @@ class SafeRoot:
         """Make sure that the folder has an id by which it is recognised; return its identity."""
         if not self._is_marked:
             self._is_marked = True
-            if not self.id.mark:
-                before = "" if self._known is None else self._known.mark
+            if not self.id.folder_id:
+                before = "" if self._known is None else self._known.folder_id
                 with self.folder() as top:
                     # Another client of this folder may have given it an id since it was opened.
                     mark = "" if before else identity.read(top.handle)
-                    self.id = replace(self.id, mark=mark or identity.assign_id(top, before))
+                    self.id = replace(self.id, folder_id=mark or identity.assign_id(top, before))
         return self.id
 
     def check(self) -> None:
@@ -178,7 +178,7 @@ class SafeRoot:
         with suppress(OSError):
             found = self.path.stat()
             if (found.st_dev, found.st_ino) == self._seen:
-                if identity.is_replaced(self._handle, self.id.mark):
+                if identity.is_replaced(self._handle, self.id.folder_id):
                     raise _replaced_error(self.path, "Nothing more was changed")
                 return
         raise RootGoneError(

@@ -43,9 +43,9 @@ def replug(ledger: Ledger) -> None:
 def test_a_folder_from_a_ledger_without_ids_gets_an_id(ledger: Ledger, folder: Path) -> None:
     found = folder.stat().st_ino, os.statvfs(folder).f_fsid
     ledger.journal.root = f"{found[0]}:{found[1]}"
-    mark = sync(ledger, folder).mark
+    mark = sync(ledger, folder).folder_id
     assert len(mark) == 32
-    assert sync(ledger, folder).mark == mark
+    assert sync(ledger, folder).folder_id == mark
     assert ledger.journal.root == f"{found[0]}:{found[1]}"
     assert not list(folder.iterdir())
 
@@ -71,7 +71,7 @@ def test_a_removed_id_is_restored_if_the_inode_identifies_the_folder(
     first = sync(ledger, folder)
     os.removexattr(folder, identity.ATTRIBUTE)
     assert sync(ledger, folder) == first
-    assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.mark
+    assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.folder_id
 
 
 def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder: Path) -> None:
@@ -110,7 +110,7 @@ def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
     first = sync(ledger, folder)
     folder.rename(folder.with_name("original"))
     shutil.copytree(folder.with_name("original"), folder)
-    assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.mark
+    assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.folder_id
     with pytest.raises(RootGoneError, match=r"not the folder it was.*backup"):
         sync(ledger, folder)
 
@@ -135,7 +135,7 @@ def test_a_stick_that_refuses_chmod_gets_an_id_and_counts_as_without_modes(
     ledger: Ledger, folder: Path, number: int
 ) -> None:
     with patch.object(os, "fchmod", side_effect=OSError(number, "refused")):
-        assert sync(ledger, folder).mark
+        assert sync(ledger, folder).folder_id
         with SafeRoot(folder, "0123abcd", identity.stored_id(ledger)) as root:
             assert not root.has_modes
 
@@ -149,8 +149,8 @@ def test_a_read_only_folder_is_identified_by_inode_and_file_system_id(
 
     monkeypatch.setattr(os, "setxattr", refuse)
     monkeypatch.setattr(identity, "write_file", refuse)
-    assert sync(ledger, folder).mark == ""
-    assert sync(ledger, folder).mark == ""
+    assert sync(ledger, folder).folder_id == ""
+    assert sync(ledger, folder).folder_id == ""
     replug(ledger)
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
