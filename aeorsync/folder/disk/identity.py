@@ -69,7 +69,7 @@ class RootId(msgspec.Struct, frozen=True):
         return cls(int(inode), int(system), folder_id)
 
     @classmethod
-    def of(cls, folder: int) -> "RootId":
+    def from_descriptor(cls, folder: int) -> "RootId":
         """Return the identity of an open folder."""
         return cls(os.fstat(folder).st_ino, os.fstatvfs(folder).f_fsid, read(folder))
 
@@ -140,14 +140,14 @@ def is_there(ledger: Path, path: Path) -> bool:
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
         with Handle(os.open(path, _OPEN)) as handle:
-            return wanted is not None and wanted.is_at(handle, RootId.of(handle))
+            return wanted is not None and wanted.is_at(handle, RootId.from_descriptor(handle))
     return False
 
 
 def _root_id_at(path: Path) -> RootId | None:
     """Return the identity of the folder at a path; None when there is none."""
     with suppress(OSError), Handle(os.open(path, _OPEN)) as handle:
-        return RootId.of(handle)
+        return RootId.from_descriptor(handle)
     return None
 
 

@@ -104,7 +104,7 @@ class SafeRoot:
         self._mount = mounts.number(self._handle)
         self._known = known
         self._is_marked = False
-        self.id = RootId.of(self._handle)
+        self.id = RootId.from_descriptor(self._handle)
         self.settings = RootSettings(
             tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking
         )
