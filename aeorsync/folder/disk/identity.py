@@ -76,7 +76,7 @@ class RootId(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         return f"{self.inode}:{self.system}"
 
-    def is_at(self, folder: int, found: "RootId") -> bool:
+    def matches_folder(self, folder: int, found: "RootId") -> bool:
         """Whether an open folder, whose identity is ``found``, is this one; see the top."""
         is_as_before = (self.inode, self.system) == (found.inode, found.system)
         if not self.folder_id:
@@ -140,7 +140,7 @@ def is_there(ledger: Path, path: Path) -> bool:
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
         with Handle(os.open(path, _OPEN)) as handle:
-            return wanted is not None and wanted.is_at(handle, RootId.from_descriptor(handle))
+            return wanted is not None and wanted.matches_folder(handle, RootId.from_descriptor(handle))
     return False
 
 

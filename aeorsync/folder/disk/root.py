@@ -109,7 +109,7 @@ class SafeRoot:
             tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking
         )
         self.chunking = chunking
-        if known is not None and not known.is_at(self._handle, self.id):
+        if known is not None and not known.matches_folder(self._handle, self.id):
             self.close()
             raise _replaced_error(path, "Nothing was changed")
 
