@@ -100,7 +100,7 @@ class SafeRoot:
                 )
             raise RootGoneError(text) from error
         found = os.fstat(self._handle)
-        self._seen = found.st_dev, found.st_ino
+        self._device_and_inode = found.st_dev, found.st_ino
         self._mount = mounts.number(self._handle)
         self._known = known
         self._is_marked = False
@@ -177,7 +177,7 @@ class SafeRoot:
         """Raise `RootGoneError` unless the folder is still at its path, and has its id."""
         with suppress(OSError):
             found = self.path.stat()
-            if (found.st_dev, found.st_ino) == self._seen:
+            if (found.st_dev, found.st_ino) == self._device_and_inode:
                 if identity.is_replaced(self._handle, self.id.folder_id):
                     raise _replaced_error(self.path, "Nothing more was changed")
                 return
