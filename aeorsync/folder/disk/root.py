@@ -102,7 +102,7 @@ class SafeRoot:
         found = os.fstat(self._handle)
         self._device_and_inode = found.st_dev, found.st_ino
         self._mount = mounts.number(self._handle)
-        self._known = known
+        self._previous_id = known
         self._is_marked = False
         self.id = RootId.from_descriptor(self._handle)
         self.settings = RootSettings(
@@ -166,7 +166,7 @@ class SafeRoot:
         if not self._is_marked:
             self._is_marked = True
             if not self.id.folder_id:
-                before = "" if self._known is None else self._known.folder_id
+                before = "" if self._previous_id is None else self._previous_id.folder_id
                 with self.folder() as top:
                     # Another client of this folder may have given it an id since it was opened.
                     mark = "" if before else identity.read(top.handle)
