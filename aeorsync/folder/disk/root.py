@@ -103,7 +103,7 @@ class SafeRoot:
         self._device_and_inode = found.st_dev, found.st_ino
         self._mount = mounts.number(self._handle)
         self._previous_id = known
-        self._is_marked = False
+        self._is_id_ensured = False
         self.id = RootId.from_descriptor(self._handle)
         self.settings = RootSettings(
             tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking
@@ -163,8 +163,8 @@ class SafeRoot:
 
     def ensure_id(self) -> RootId:
         """Make sure that the folder has an id by which it is recognised; return its identity."""
-        if not self._is_marked:
-            self._is_marked = True
+        if not self._is_id_ensured:
+            self._is_id_ensured = True
             if not self.id.folder_id:
                 before = "" if self._previous_id is None else self._previous_id.folder_id
                 with self.folder() as top:
