@@ -126,7 +126,7 @@ class SafeRoot:
         self.close()
 
     @cached_property
-    def is_shared(self) -> bool:
+    def is_network_share(self) -> bool:
         """Whether other machines may change it without this kernel noticing."""
         return mounts.is_shared(mounts.kind(self._handle))
 
@@ -376,7 +376,7 @@ class DiskClock:
         The result errs on the early side, so that no change seems older than it is.
         """
         now = self._clock.now_ns()
-        if self._root.is_shared and (
+        if self._root.is_network_share and (
             self._measured_at_ns is None or abs(now - self._measured_at_ns) > _CLOCK_OFFSET_TTL_NS
         ):
             with suppress(AeorError, OSError), self._root.folder() as top:

@@ -342,7 +342,7 @@ class Watch:
         except asyncio.CancelledError:
             await self.__aexit__()
             raise
-        if self._root.is_shared:
+        if self._root.is_network_share:
             soon = max(self._pace.poll, _REST * (self._loop.time() - self._last_full_scan))
             self._rescan = min(self._rescan, soon)
         return self
