@@ -175,7 +175,7 @@ def _adopt_if_copy(
                 _needs_copy(loser) and _may_match(fingerprint, loser)
             ):
                 continue
-            with suppress(AeorError), context.root.at(copy) as (held, _):
+            with suppress(AeorError), context.root.open_parent(copy) as (held, _):
                 if content_of(held, name, fingerprint.kind) == loser.content:
                     context.ledger.add_copy(copy, loser.to_conflict_copy(path, fingerprint))
                     return True
@@ -253,7 +253,7 @@ class _CopyUpdater:
                 touched = self._update_copy_metadata(path, copy.fingerprint, loser)
                 ledger.add_copy(path, loser.to_conflict_copy(self._path, touched))
                 return path
-        with suppress(AeorError), self._context.root.at(self._path) as (folder, original):
+        with suppress(AeorError), self._context.root.open_parent(self._path) as (folder, original):
             taken = _non_provisional_copies(ledger.copies_in(self._folder))
             for name in _list_possible_copies(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.fingerprint(name)
@@ -273,7 +273,7 @@ class _CopyUpdater:
         closed = loser.closed if self._context.root.has_modes else 0
         is_as_wanted = (fingerprint.mtime_ns, fingerprint.executable) == wanted and not closed
         if fingerprint.kind is Kind.FILE and not is_as_wanted:
-            with suppress(AeorError), self._context.root.at(path) as (folder, name):
+            with suppress(AeorError), self._context.root.open_parent(path) as (folder, name):
                 return folder.touch(
                     name, fingerprint, wanted[0], executable=wanted[1], closed=closed
                 )
@@ -314,7 +314,7 @@ class _CopyUpdater:
 
     def _used_names(self) -> set[str] | None:
         try:
-            with self._context.root.at(self._path) as (folder, original):
+            with self._context.root.open_parent(self._path) as (folder, original):
                 fingerprint = set(_list_possible_copies(folder.handle, original))
         except ParentGoneError:
             return None
@@ -332,7 +332,7 @@ class _CopyUpdater:
         changed, refused = [], False
         for path, copy in obsolete.items():
             try:
-                with self._context.root.at(path) as (folder, name):
+                with self._context.root.open_parent(path) as (folder, name):
                     if (fingerprint := folder.fingerprint(name)) is not None:
                         self._require_unedited(folder, path, copy, fingerprint)
                         folder.remove(name, fingerprint)

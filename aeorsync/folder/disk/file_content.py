@@ -88,7 +88,7 @@ def read_files(
 
 def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     """Read a file of any size, of which the server has another version; see `require_content`."""
-    with root.at(source.path) as (folder, name), folder.open_for_hashing(name) as handle:
+    with root.open_parent(source.path) as (folder, name), folder.open_for_hashing(name) as handle:
         found = read(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)
         require_content(handle, source.fingerprint, found, may_grow=may_grow)
     return found

@@ -49,7 +49,7 @@ def clean_temp_files(
         temp = temp_names.parse(local.name(path))
         if temp is None or path in kept:
             continue
-        with suppress(ParentGoneError), root.at(path) as (folder, name):
+        with suppress(ParentGoneError), root.open_parent(path) as (folder, name):
             if temp.tag != root.tag:
                 seen = folder.stat(name)
                 if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_NS:
@@ -71,7 +71,7 @@ def delete_obsolete_partials(
             continue
         if temp_names.parse(part.temp) == TempName(root.tag, "s"):
             # What cannot be deleted now is left to `clean_temp_files`.
-            with suppress(AeorError), root.at(part.path) as (folder, _):
+            with suppress(AeorError), root.open_parent(part.path) as (folder, _):
                 os.unlink(part.temp, dir_fd=folder.handle)
         ledger.end_part(part.path)
 

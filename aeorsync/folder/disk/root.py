@@ -200,7 +200,7 @@ class SafeRoot:
             yield Directory(self.settings, handle, path)
 
     @contextmanager
-    def at(self, path: str) -> Iterator[tuple[Directory, str]]:
+    def open_parent(self, path: str) -> Iterator[tuple[Directory, str]]:
         """Hold the folder of a path open, and yield it with the name; errors as `disk_errors`."""
         with self.folder(local.parent(path)) as folder, disk_errors(path):
             yield folder, local.name(path)

@@ -177,7 +177,7 @@ class LocalWriter:
         for path in sorted(local.folders_above(download.path for download in downloads)):
             if context.ledger.synced_state(path) is None and context.root.exists(path):
                 try:
-                    with context.root.at(path) as (above, name):
+                    with context.root.open_parent(path) as (above, name):
                         above.require_exact_name(name, in_any_form=True)
                 except NameTakenError as error:
                     refused.add(path)
@@ -566,7 +566,7 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
         is_new = download.remote.kind == Kind.DIRECTORY and download.fingerprint is None
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
-        with suppress(ParentGoneError), context.root.at(new) as (folder, name):
+        with suppress(ParentGoneError), context.root.open_parent(new) as (folder, name):
             if names.respell(folder.handle, local.name(old), name):
                 folder.sync()
                 _move_records(context.ledger, old, new)

@@ -116,7 +116,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
 
 def _holds_no_key(root: SafeRoot, path: str) -> bool:
     size = root.size(path)
-    with root.at(path) as (folder, name):
+    with root.open_parent(path) as (folder, name):
         if size is None:
             return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER
         data = folder.head(name, own_files.MAX_OUTPUT)

@@ -161,7 +161,7 @@ def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fi
     """Return the fingerprint of an entry if a download may have created it."""
     if names.path_error(path) is not None:
         return None
-    with suppress(AeorError), root.at(path) as (folder, name):
+    with suppress(AeorError), root.open_parent(path) as (folder, name):
         fingerprint = folder.fingerprint(name)
         if (
             fingerprint is not None

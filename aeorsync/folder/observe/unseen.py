@@ -237,7 +237,7 @@ def reread_for_upload(
     if fingerprint.kind is not Kind.FILE:
         return LocalChange(path, fingerprint, synced, None, synced.content.decode())
     try:
-        with context.root.at(path) as (folder, name):
+        with context.root.open_parent(path) as (folder, name):
             seen, data = file_content.read_file(folder, name)
     except AeorError:
         context.remaining.retry_paths.add(path)

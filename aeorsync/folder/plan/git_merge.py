@@ -240,7 +240,7 @@ class _RepositoryMerge:
                 raise DiskError(f"{name} is too large")
             if size:
                 with (
-                    self._context.root.at(path) as (at, own),
+                    self._context.root.open_parent(path) as (at, own),
                     os.fdopen(at.open(own), "rb") as file,
                 ):
                     texts[name] = _bytes_to_text(file.read(_MAX_READ_BYTES))
@@ -279,9 +279,9 @@ class _RepositoryMerge:
             if root.exists(path):
                 continue  # an earlier pass has written it
             for ancestor in reversed(list(local.path_and_ancestors(local.parent(path)))):
-                with root.at(ancestor) as (above, own):
+                with root.open_parent(ancestor) as (above, own):
                     above.make_folder(own)
-            with root.at(path) as (folder, own), closing(folder.create_staged_file()) as staged:
+            with root.open_parent(path) as (folder, own), closing(folder.create_staged_file()) as staged:
                 staged.write(f"{tip}\n".encode())
                 staged.finish(self._context.began_ns, executable=False)
                 staged.sync()

@@ -237,7 +237,7 @@ class NewUpload(LargeUpload):
         """Read about one request's worth of chunks, skipping duplicates. Blocking."""
         if self._cutting is None:
             self._may_grow = self.context.keeps_changing(self.path)
-            with self.context.root.at(self.path) as (folder, name):
+            with self.context.root.open_parent(self.path) as (folder, name):
                 self._handle = folder.open_for_hashing(name)
             self._cutting = FileChunker(self._handle, self.context.root.chunking, self.size)
             self._chunks = self._cutting.chunks()
