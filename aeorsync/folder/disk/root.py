@@ -106,7 +106,7 @@ class SafeRoot:
         self._is_id_ensured = False
         self.id = RootId.from_descriptor(self._handle)
         self.settings = RootSettings(
-            tag, found.st_dev, 0o777 & ~_umask(), self._leads_to, chunking
+            tag, found.st_dev, 0o777 & ~_umask(), self._path_resolves_to, chunking
         )
         self.chunking = chunking
         if known is not None and not known.matches_folder(self._handle, self.id):
@@ -229,7 +229,7 @@ class SafeRoot:
         with disk_errors(""):
             durable.sync_system(self._handle)
 
-    def _leads_to(self, path: str, folder: os.stat_result) -> bool:
+    def _path_resolves_to(self, path: str, folder: os.stat_result) -> bool:
         """Whether a path leads to an open folder, through no other mount than that of the root."""
         # This runs for each installed file, so let the kernel resolve the path if it can.
         quick = beneath.open_folder(self._handle, path)
