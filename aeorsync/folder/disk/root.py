@@ -241,7 +241,7 @@ class SafeRoot:
             is_it = os.path.samestat(os.fstat(handle), folder)
             return is_it and (quick is not None or mounts.number(handle) == self._mount)
 
-    def mounted(self) -> frozenset[str]:
+    def mount_points(self) -> frozenset[str]:
         """Return the paths inside the folder at which something is mounted now."""
         with suppress(OSError):
             return mounts.find_mounts_below(os.readlink(f"/proc/self/fd/{self._handle}"))  # noqa: PTH115

@@ -84,7 +84,7 @@ def refresh(
     journal = ledger.journal
     known = journal.exclusions.all()
     # The ledger cannot store other names, and the scan skips them anyway.
-    found = dict.fromkeys(filter(names.is_text, root.mounted()), DISK)
+    found = dict.fromkeys(filter(names.is_text, root.mount_points()), DISK)
     if not journal.knows_exclusions:
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []
@@ -224,7 +224,7 @@ def remote_problems(found: Mapping[str, str]) -> list[Problem]:
 
 def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list[Problem]:
     """Return a problem for each exclusion that the user's rules do not ignore. Blocking."""
-    mounted = root.mounted() if excluded else frozenset()
+    mounted = root.mount_points() if excluded else frozenset()
     selection = Selection(root, rules)
     problems = []
     for path, kind in excluded.items():
