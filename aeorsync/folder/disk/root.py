@@ -284,7 +284,7 @@ class SafeRoot:
             return os.stat(path, dir_fd=self._handle, follow_symlinks=False)
         return None
 
-    def leads_out(self, path: str) -> bool:
+    def points_outside(self, path: str) -> bool:
         """Whether a symlink points outside the folder, even if its target does not exist."""
         top = os.path.realpath(self.path)
         return not Path(os.path.realpath(f"{top}/{path}")).is_relative_to(top)

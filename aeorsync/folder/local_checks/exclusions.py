@@ -154,7 +154,7 @@ def find_outside_links(
     return {
         link.path: LINK
         for link in links
-        if _is_directory_remotely(ledger, link) and root.leads_out(link.path)
+        if _is_directory_remotely(ledger, link) and root.points_outside(link.path)
     }
 
 
