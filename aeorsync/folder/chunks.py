@@ -53,7 +53,7 @@ def split_chunk_ids(chunks: bytes) -> list[bytes]:
     return [chunks[at : at + HASH_SIZE] for at in range(0, len(chunks), HASH_SIZE)]
 
 
-def find_sources(ledger: Ledger, download: Download) -> ChunkLocations:
+def find_local_chunks(ledger: Ledger, download: Download) -> ChunkLocations:
     """Return the possible local locations of a file's chunks. Blocking."""
     found: ChunkLocations = {}
     if download.synced is not None and download.fingerprint == download.synced.fingerprint:

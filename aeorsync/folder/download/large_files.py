@@ -25,7 +25,7 @@ from aeorsync.folder.chunks import (
     DamagedError,
     fetch_chunks,
     find_delta_bases,
-    find_sources,
+    find_local_chunks,
     split_chunk_ids,
 )
 from aeorsync.folder.context import PassContext
@@ -209,7 +209,7 @@ class _Download:
     # Methods that run in worker threads
 
     def _begin(self) -> _PartialFile:
-        self._on_disk = find_sources(self.context.ledger, self.step)
+        self._on_disk = find_local_chunks(self.context.ledger, self.step)
         self._bases = find_delta_bases(self.step, self._on_disk)
         with disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.

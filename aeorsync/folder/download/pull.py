@@ -28,7 +28,7 @@ from aeorsync.folder.chunks import (
     ChunkLocations,
     fetch_chunks,
     find_delta_bases,
-    find_sources,
+    find_local_chunks,
     split_chunk_ids,
 )
 from aeorsync.folder.context import PassContext, ProgressCount
@@ -318,7 +318,7 @@ class _Pull:
         found: ChunkLocations = {}
         for step in batch:
             if step.synced is not None or step.remote.size >= MIN_LOCAL_COPY_SIZE:
-                found |= find_sources(self._context.ledger, step)
+                found |= find_local_chunks(self._context.ledger, step)
         bases: dict[bytes, tuple[bytes, ...]] = {}
         for step in batch if found else ():
             bases |= find_delta_bases(step, found)
