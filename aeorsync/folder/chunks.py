@@ -68,19 +68,19 @@ def find_local_chunks(ledger: Ledger, download: Download) -> ChunkLocations:
     return found
 
 
-class DamagedError(CorruptError):
+class DamagedChunkError(CorruptError):
     """A chunk is missing, or the bytes that the server sent do not match its ID."""
 
 
 def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
-    """Return the file data in a fetched chunk. Raise `DamagedError` if it is corrupt."""
+    """Return the file data in a fetched chunk. Raise `DamagedChunkError` if it is corrupt."""
     text = "the server sent a chunk that does not match its ID"
     try:
         plain = chunk.stored if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)
     except CorruptError as error:
-        raise DamagedError(text) from error
+        raise DamagedChunkError(text) from error
     if len(plain) != chunk.size or chunk_id(plain) != chunk.id:
-        raise DamagedError(text)
+        raise DamagedChunkError(text)
     return chunking.from_chunk(plain)
 
 

@@ -22,7 +22,7 @@ from aeorsync.errors import AeorError, CorruptError, ForgedError, StaleError
 from aeorsync.folder.chunks import (
     ChunkLocations,
     ChunkSources,
-    DamagedError,
+    DamagedChunkError,
     fetch_chunks,
     find_delta_bases,
     find_local_chunks,
@@ -189,7 +189,7 @@ class _Download:
             )
         try:
             return await bridge.run(self._parts_of, ids, chunks)
-        except DamagedError:
+        except DamagedChunkError:
             return await bridge.run(
                 self._parts_of, ids, await fetch_chunks(context, ids, checked=True)
             )

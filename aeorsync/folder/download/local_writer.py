@@ -28,7 +28,7 @@ from aeorsync.errors import AeorError, ConflictError, CorruptError, StaleError
 from aeorsync.folder.chunks import (
     ChunkLocations,
     ChunkSources,
-    DamagedError,
+    DamagedChunkError,
     split_chunk_ids,
 )
 from aeorsync.folder.context import PassContext
@@ -463,7 +463,7 @@ class DownloadBatch:
             for download in self.downloads:
                 try:
                     self._stage(sources, download)
-                except DamagedError:
+                except DamagedChunkError:
                     self.lacking.append(download)
                 except AeorError as error:
                     self._placer.report_failure(download.path, error)
@@ -517,7 +517,7 @@ def _assemble(download: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
     for wanted in split_chunk_ids(download.remote.chunks):
         plain = sources.get(wanted)
         if plain is None:
-            raise DamagedError("the server does not have all of it (any more)")
+            raise DamagedChunkError("the server does not have all of it (any more)")
         size += len(plain)
         if size > download.remote.size:
             raise CorruptError("the server lists more chunk data than the size of the file")

@@ -31,7 +31,7 @@ from msgspec.structs import replace
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.chunks import DamagedError, fetch_chunks, split_chunk_ids, unpack
+from aeorsync.folder.chunks import DamagedChunkError, fetch_chunks, split_chunk_ids, unpack
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
 from aeorsync.folder.local_checks.state_reset import record_as_outdated
@@ -77,10 +77,10 @@ async def merge_repositories(
             older = await _RepositoryMerge(context, prefix, local_changes, rows).decide(
                 writes=writes
             )
-        except (StaleError, DiskError, BadNameError, DamagedError) as error:
+        except (StaleError, DiskError, BadNameError, DamagedChunkError) as error:
             why = (
                 ProblemReason.MISSING_CONTENT
-                if isinstance(error, DamagedError)
+                if isinstance(error, DamagedChunkError)
                 else ProblemReason.DISK
             )
             text = f"its branches cannot be compared with the server's, so it waits: {error}"
@@ -247,15 +247,15 @@ class _RepositoryMerge:
         return texts
 
     async def _read_remote(self, names: Iterable[str]) -> dict[str, str]:
-        """Return the contents of all listed remote files, or raise `DamagedError`."""
+        """Return the contents of all listed remote files, or raise `DamagedChunkError`."""
         shown = {name: state for name in names if (state := self._remote_file(name))}
         if sum(state.size for state in shown.values()) > _MAX_READ_BYTES:
-            raise DamagedError("its lists of branches are too large")
+            raise DamagedChunkError("its lists of branches are too large")
         lists = {name: split_chunk_ids(state.chunks) for name, state in shown.items()}
         wanted = {one for ids in lists.values() for one in ids}
         chunks = {one.id: one for one in await fetch_chunks(self._context, wanted, checked=True)}
         if wanted - chunks.keys():
-            raise DamagedError("the server does not have all of it yet")
+            raise DamagedChunkError("the server does not have all of it yet")
         return await bridge.run(
             lambda: {
                 name: _bytes_to_text(
