@@ -72,7 +72,7 @@ class DamagedChunkError(CorruptError):
     """A chunk is missing, or the bytes that the server sent do not match its ID."""
 
 
-def unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
+def verify_and_unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
     """Return the file data in a fetched chunk. Raise `DamagedChunkError` if it is corrupt."""
     text = "the server sent a chunk that does not match its ID"
     try:
@@ -103,10 +103,10 @@ class ChunkSources:
             os.close(handle)
 
     def get(self, wanted: bytes) -> Buffer | None:
-        """Return the data of a chunk like `unpack`, or None if it is not available."""
+        """Return the data of a chunk like `verify_and_unpack`, or None if it is not available."""
         chunk = self._fetched.get(wanted)
         if chunk is not None:
-            return unpack(chunk, self._chunking)
+            return verify_and_unpack(chunk, self._chunking)
         location = self._on_disk.get(wanted)
         return None if location is None else self._read_local_chunk(location)
 

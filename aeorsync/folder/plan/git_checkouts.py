@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.errors import CorruptError, StaleError
-from aeorsync.folder.chunks import fetch_chunks, unpack
+from aeorsync.folder.chunks import fetch_chunks, verify_and_unpack
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.model import local
@@ -54,7 +54,7 @@ async def removed_by_git(
 
     def compare() -> set[str]:
         with suppress(KeyError, OSError, CorruptError, StaleError, DiskError):
-            old = b"".join(unpack(chunks[one], context.root.chunking) for one in ids)
+            old = b"".join(verify_and_unpack(chunks[one], context.root.chunking) for one in ids)
             with context.root.open_parent(index) as (at, name), os.fdopen(at.open(name), "rb") as file:
                 before = parse_index(old, needs_tree=True)
                 after = parse_index(file.read(_MAX_SIZE))

@@ -31,7 +31,7 @@ from msgspec.structs import replace
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.chunks import DamagedChunkError, fetch_chunks, split_chunk_ids, unpack
+from aeorsync.folder.chunks import DamagedChunkError, fetch_chunks, split_chunk_ids, verify_and_unpack
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
 from aeorsync.folder.local_checks.state_reset import record_as_outdated
@@ -259,7 +259,7 @@ class _RepositoryMerge:
         return await bridge.run(
             lambda: {
                 name: _bytes_to_text(
-                    b"".join(unpack(chunks[one], self._context.root.chunking) for one in ids)
+                    b"".join(verify_and_unpack(chunks[one], self._context.root.chunking) for one in ids)
                 )
                 for name, ids in lists.items()
             }
