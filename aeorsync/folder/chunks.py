@@ -84,7 +84,7 @@ def verify_and_unpack(chunk: Chunk, chunking: Chunking) -> Buffer:
     return chunking.from_chunk(plain)
 
 
-class ChunkSources:
+class ChunkReader:
     """Reads fetched chunks and local chunks. Blocking. For one thread at a time."""
 
     def __init__(self, root: SafeRoot, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
@@ -185,7 +185,7 @@ def _apply_deltas(
 ) -> list[Chunk]:
     """Rebuild chunks from deltas, omitting those that do not match their IDs."""
     rebuilt: list[Chunk] = []
-    with ChunkSources(root, (), on_disk) as sources:
+    with ChunkReader(root, (), on_disk) as sources:
         for delta in deltas:
             parts = [sources.get(base) for base in delta.bases if base in requested_bases[delta.id]]
             base = b"".join(part for part in parts if part is not None)

@@ -21,7 +21,7 @@ from aeorsync.core.hashing import Buffer, chunk_id, hasher
 from aeorsync.errors import AeorError, CorruptError, ForgedError, StaleError
 from aeorsync.folder.chunks import (
     ChunkLocations,
-    ChunkSources,
+    ChunkReader,
     DamagedChunkError,
     fetch_chunks,
     find_delta_bases,
@@ -221,11 +221,11 @@ class _Download:
         return _PartialFile(folder.create_staged_file())
 
     def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
-        with ChunkSources(self.context.root, chunks, self._on_disk) as sources:
+        with ChunkReader(self.context.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
 
     def _missing_locally(self, names: list[bytes]) -> list[bytes]:
-        with ChunkSources(self.context.root, (), self._on_disk) as sources:
+        with ChunkReader(self.context.root, (), self._on_disk) as sources:
             return [name for name in names if sources.get(name) is None]
 
     def _check(self) -> None:

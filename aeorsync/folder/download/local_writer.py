@@ -27,7 +27,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, ConflictError, CorruptError, StaleError
 from aeorsync.folder.chunks import (
     ChunkLocations,
-    ChunkSources,
+    ChunkReader,
     DamagedChunkError,
     split_chunk_ids,
 )
@@ -459,7 +459,7 @@ class DownloadBatch:
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are available, under temporary names."""
-        with ChunkSources(self._root, chunks, on_disk) as sources:
+        with ChunkReader(self._root, chunks, on_disk) as sources:
             for download in self.downloads:
                 try:
                     self._stage(sources, download)
@@ -487,7 +487,7 @@ class DownloadBatch:
         self._ready.clear()
         self.folders.close()
 
-    def _stage(self, sources: ChunkSources, download: Download) -> None:
+    def _stage(self, sources: ChunkReader, download: Download) -> None:
         data, packed = _assemble(download, sources)
         folder = self.folders.parent_of(download.path)
         with disk_errors(download.path):
@@ -505,7 +505,7 @@ class DownloadBatch:
         self._ready.append((download, file, packed))
 
 
-def _assemble(download: Download, sources: ChunkSources) -> tuple[bytes, bytes]:
+def _assemble(download: Download, sources: ChunkReader) -> tuple[bytes, bytes]:
     """Return the verified data of a file and its packed chunk list.
 
     Raises:
