@@ -61,7 +61,7 @@ from aeorsync.runtime import bridge
 from aeorsync.runtime.disk.open_files import entries
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
 
-_ANY: Final = -1
+_ANY_INODE: Final = -1
 """A wildcard that matches any inode."""
 _REFUSALS: Final = (
     BadRequestError,
@@ -151,7 +151,7 @@ def adopt_conflict_copies(
             or changes.get(copy) is not None
         ):
             continue  # the server has an ordinary file with this name
-        names = {(local.name(copy), inode) for inode in (fingerprint.inode, _ANY)}
+        names = {(local.name(copy), inode) for inode in (fingerprint.inode, _ANY_INODE)}
         if _adopt_if_copy(context, copy, fingerprint, changes) or not others().isdisjoint(names):
             del local_changes[copy]
 
@@ -185,7 +185,7 @@ def _adopt_if_copy(
 def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
     """Return the names and inodes of the conflict copies that other synced folders manage.
 
-    The same folder may be synced with several servers. In that case the inode is `_ANY`, because
+    The same folder may be synced with several servers. In that case the inode is `_ANY_INODE`, because
     disks may change it. The other synced folder may also be inside this one, or contain it.
     """
     ours, found = context.ledger.path, set[tuple[str, int]]()
@@ -196,7 +196,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
         with suppress(AeorError), Ledger(ledger, read_only=True) as other:
             is_same = other.journal.root == str(context.root.id)
             found.update(
-                (local.name(path), _ANY if is_same else one.fingerprint.inode)
+                (local.name(path), _ANY_INODE if is_same else one.fingerprint.inode)
                 for path, one in other.copies().items()
             )
     return found
