@@ -63,7 +63,7 @@ from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequ
 
 _ANY_INODE: Final = -1
 """A wildcard that matches any inode."""
-_REFUSALS: Final = (
+_REJECTION_ERRORS: Final = (
     BadRequestError,
     ConflictError,
     DeniedError,
@@ -404,7 +404,7 @@ async def push_copy_edits(
                 await _push_copy_edit(context, edit)
         except StaleError:
             context.remaining.retry_paths.add(edit.change.path)
-        except _REFUSALS as error:
+        except _REJECTION_ERRORS as error:
             report_rejected(context, edit.change.path, error)
 
 
