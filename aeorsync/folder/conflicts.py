@@ -96,7 +96,7 @@ async def update_conflict_copies(
             continue
         if version == (None if remote_state is None else remote_state.version):
             losers = () if remote_state is None else remote_state.losers
-            await _CopyUpdater(context, writer, path, losers).run()
+            await _ConflictCopyUpdater(context, writer, path, losers).run()
 
 
 async def _resolve_identical_versions(
@@ -202,7 +202,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
     return found
 
 
-class _CopyUpdater:
+class _ConflictCopyUpdater:
     def __init__(
         self, context: PassContext, writer: LocalWriter, path: str, losers: Sequence[LosingVersion]
     ) -> None:
