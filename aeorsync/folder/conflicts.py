@@ -172,7 +172,7 @@ def _adopt_if_copy(
         known = {one.version for one in context.ledger.copies_of(path).values()}
         for loser in remote_state.losers:
             if loser.version in known or not (
-                _needs_copy(loser) and _may_match(fingerprint, loser)
+                _needs_copy(loser) and _has_same_kind_and_size(fingerprint, loser)
             ):
                 continue
             with suppress(AeorError), context.root.open_parent(copy) as (held, _):
@@ -257,7 +257,7 @@ class _ConflictCopyUpdater:
             taken = _non_provisional_copies(ledger.copies_in(self._folder))
             for name in _list_possible_copies(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.fingerprint(name)
-                if path in taken or fingerprint is None or not _may_match(fingerprint, loser):
+                if path in taken or fingerprint is None or not _has_same_kind_and_size(fingerprint, loser):
                     continue
                 if ledger.synced_state(path) is not None and ledger.pending_at(path) != b"":
                     continue  # the server has an ordinary file with this name
@@ -382,7 +382,7 @@ def _list_possible_copies(handle: int, original: str) -> list[str]:
     )
 
 
-def _may_match(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
+def _has_same_kind_and_size(fingerprint: Fingerprint, loser: LosingVersion) -> bool:
     return fingerprint.kind == loser.kind and (
         fingerprint.kind is Kind.SYMLINK or fingerprint.size == loser.size
     )
