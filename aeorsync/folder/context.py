@@ -21,7 +21,7 @@ from aeorsync.wire.blobs import CommitReply
 MAX_TRIES: Final = 5
 """A path that changes during this many consecutive passes is reported as changing."""
 _MAX_PROBLEMS: Final = 10_000
-_UNREAD: Final = frozenset((ProblemReason.UNREADABLE, ProblemReason.DISK))
+_READ_FAILURES: Final = frozenset((ProblemReason.UNREADABLE, ProblemReason.DISK))
 """A directory with one of these problems may contain undetected changes."""
 
 
@@ -179,7 +179,7 @@ class PassContext(msgspec.Struct):
     def report_problem(self, path: str, reason: ProblemReason, message: str) -> None:
         """Report a path that could not be synced."""
         problem, before = Problem(path, reason, message), self.stats.problems.get(path)
-        if reason is ProblemReason.NOT_EMPTY and before is not None and before.why in _UNREAD:
+        if reason is ProblemReason.NOT_EMPTY and before is not None and before.why in _READ_FAILURES:
             return
         if len(self.stats.problems) < _MAX_PROBLEMS and before != problem:
             self.stats.problems[path] = problem
