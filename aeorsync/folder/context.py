@@ -25,7 +25,7 @@ _READ_FAILURES: Final = frozenset((ProblemReason.UNREADABLE, ProblemReason.DISK)
 """A directory with one of these problems may contain undetected changes."""
 
 
-class Urgency(msgspec.Struct):
+class UrgentChanges(msgspec.Struct):
     """Tracks new changes that should not wait until the pass has transferred all its files.
 
     Attributes:
@@ -149,7 +149,7 @@ class PassContext(msgspec.Struct):
     began_ns: int
     transfers: TransferManager
     stats: PassStats = msgspec.field(default_factory=PassStats)
-    urgent_changes: Urgency = msgspec.field(default_factory=Urgency)
+    urgent_changes: UrgentChanges = msgspec.field(default_factory=UrgentChanges)
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     remaining: RemainingWork = msgspec.field(default_factory=RemainingWork)
     conflict_updates: set[str] = msgspec.field(default_factory=set)

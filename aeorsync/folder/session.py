@@ -25,7 +25,7 @@ from msgspec.structs import replace
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import AeorError, OtherFolderError, StartupError
-from aeorsync.folder.context import MAX_TRIES, PassStats, RemainingWork, Urgency
+from aeorsync.folder.context import MAX_TRIES, PassStats, RemainingWork, UrgentChanges
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -478,7 +478,7 @@ class _Run(msgspec.Struct):
     """
 
     began: float
-    urgent_changes: Urgency = msgspec.field(default_factory=Urgency)
+    urgent_changes: UrgentChanges = msgspec.field(default_factory=UrgentChanges)
     paths: frozenset[str] | None = frozenset()
     stats: PassStats = msgspec.field(default_factory=PassStats)
 

@@ -28,7 +28,7 @@ from aeorsync.folder.conflicts import (
     push_copy_edits,
     update_conflict_copies,
 )
-from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgency
+from aeorsync.folder.context import PassContext, PassStats, RemainingWork, UrgentChanges
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.leftovers import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.download.local_writer import LocalWriter, apply_case_renames
@@ -61,7 +61,7 @@ class SyncPass:
         scan_scope: ScanScope,
         report: Report,
         stats: PassStats,
-        urgent_changes: Urgency,
+        urgent_changes: UrgentChanges,
     ) -> None:
         self._pair = pair
         self._scan_scope = scan_scope

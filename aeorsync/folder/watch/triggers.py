@@ -26,7 +26,7 @@ from contextlib import aclosing
 from typing import Any, Final
 
 from aeorsync.errors import AeorError
-from aeorsync.folder.context import RemainingWork, Urgency
+from aeorsync.folder.context import RemainingWork, UrgentChanges
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.local_checks import exclusions
@@ -84,7 +84,7 @@ class PassTriggers:
 
     def __init__(self, wakeup: asyncio.Event | None = None) -> None:
         self.wakeup = asyncio.Event() if wakeup is None else wakeup
-        self.urgency = Urgency()
+        self.urgency = UrgentChanges()
         self._is_full = False
         self._paths: dict[str, None] = {}
         """Paths that changed here, the latest last."""
