@@ -107,7 +107,7 @@ class PassStats(msgspec.Struct):
         )
 
 
-class ProgressCount(msgspec.Struct):
+class ProgressCounter(msgspec.Struct):
     """Counts the files and bytes that a phase has processed, and reports the progress."""
 
     phase: Phase

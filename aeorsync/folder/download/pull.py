@@ -31,7 +31,7 @@ from aeorsync.folder.chunks import (
     find_local_chunks,
     split_chunk_ids,
 )
-from aeorsync.folder.context import PassContext, ProgressCount
+from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
@@ -72,7 +72,7 @@ class _Pull:
         self._downloads = [step for step in plan.downloads if self._has_valid_name(step)]
         size = sum(step.remote.size for step in self._downloads if not step.has_same_content)
         count = len(self._downloads) + len(self._deletes)
-        self._progress = ProgressCount(Phase.PULL, context.report, count, size)
+        self._progress = ProgressCounter(Phase.PULL, context.report, count, size)
         self._stages = asyncio.Lock()
         self._writes = asyncio.Lock()
         self._placed: list[DownloadBatch] = []

@@ -37,7 +37,7 @@ from aeorsync.errors import (
     StaleError,
     TooDeepError,
 )
-from aeorsync.folder.context import PassContext, ProgressCount
+from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk.file_content import (
     Cut,
     FileChunker,
@@ -268,7 +268,7 @@ class LargeUploads:
         untouched: The synced state of files with a new fingerprint but the same content.
     """
 
-    def __init__(self, context: PassContext, progress: ProgressCount) -> None:
+    def __init__(self, context: PassContext, progress: ProgressCounter) -> None:
         self.completed: dict[str, LargeUpload] = {}
         self.untouched: dict[str, SyncedState | None] = {}
         self._context = context

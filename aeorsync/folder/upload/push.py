@@ -47,7 +47,7 @@ from aeorsync.errors import (
     UnavailableError,
     UnconfirmedError,
 )
-from aeorsync.folder.context import PassContext, ProgressCount
+from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_files, read_wanted_chunks
 from aeorsync.folder.local_checks import exclusions
@@ -116,7 +116,7 @@ class _Push:
         }
         self._moves = plan.moves()
         self._sources = plan.move_sources(self._moves)
-        self._progress = ProgressCount(
+        self._progress = ProgressCounter(
             Phase.PUSH, context.report, total, plan.upload_bytes(self._moves)
         )
         self._whole: set[str] = set()
