@@ -77,7 +77,7 @@ _RETRY_DELAY_S: Final = 0.05
 _GENERATION_INTERVAL_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
 _MAX_STORED_PROBLEMS: Final = 1000
-_UNFINISHED: Final = Problem(
+_UNFINISHED_PROBLEM: Final = Problem(
     "",
     ProblemReason.CHANGING,
     "the folder kept changing, so not all of it was compared; sync again",
@@ -226,8 +226,8 @@ class FolderSync:
             passes += 1
             next_scope = await self._follow_up_scope(scan_scope, remaining, passes)
             if next_scope is None and remaining.needs_full_pass and not self.options.dry_run:
-                run.stats.problems.setdefault("", _UNFINISHED)
-                report(_UNFINISHED)
+                run.stats.problems.setdefault("", _UNFINISHED_PROBLEM)
+                report(_UNFINISHED_PROBLEM)
             growing |= remaining.growing_directories
             if next_scope is None and growing:
                 await asyncio.sleep(max(growing.values()))
