@@ -217,7 +217,7 @@ class FolderSync:
 
     async def _run_until_done(self, scan_scope: ScanScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
-        transfers, run = self._opened.transfers, _Run(self._clock.monotonic())
+        transfers, run = self._opened.transfers, _SyncRun(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         next_scope: ScanScope | None = scan_scope
         passes, growing = 0, dict[str, float]()
@@ -295,7 +295,7 @@ class FolderSync:
         self, triggers: PassTriggers, scan_scope: ScanScope, report: Report
     ) -> None:
         """Run one pass and schedule its remaining work for later passes."""
-        run = _Run(self._clock.monotonic(), triggers.urgency)
+        run = _SyncRun(self._clock.monotonic(), triggers.urgency)
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         remaining = await self._run_pass(scan_scope, report, run)
         # Schedule first, so that the end of the pass is not reported as "no work left".
@@ -339,12 +339,12 @@ class FolderSync:
 
     # Passes
 
-    async def _run_pass(self, scan_scope: ScanScope, report: Report, run: "_Run") -> RemainingWork:
+    async def _run_pass(self, scan_scope: ScanScope, report: Report, run: "_SyncRun") -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgent_changes).run()
 
-    async def _finish_run(self, run: "_Run", report: Report) -> Outcome:
+    async def _finish_run(self, run: "_SyncRun", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
         for path in run.pop_fixed_paths(self._opened.problem_paths):
             report(Mended(path))
@@ -352,7 +352,7 @@ class FolderSync:
         report(PassEnded(outcome))
         return outcome
 
-    def _record_outcome(self, run: "_Run") -> Outcome:
+    def _record_outcome(self, run: "_SyncRun") -> Outcome:
         pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
         pair.is_generation_current = pair.is_generation_current and not stats.synced_paths
         if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
@@ -374,7 +374,7 @@ class FolderSync:
             }
         ledger.journal.waiting = len(pair.waiting)
 
-    def _store_problems(self, outcome: Outcome, run: "_Run") -> None:
+    def _store_problems(self, outcome: Outcome, run: "_SyncRun") -> None:
         ledger, journal = self._opened.ledger, self._opened.ledger.journal
         # Released clients cannot open a ledger with a reason that they do not know.
         problems = [
@@ -469,7 +469,7 @@ class FolderSync:
         self._pair = None
 
 
-class _Run(msgspec.Struct):
+class _SyncRun(msgspec.Struct):
     """One or more passes that are reported as one.
 
     Attributes:
