@@ -24,7 +24,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import end
 from aeorsync.wire.limits import KIB, MIB
 
-IN_FLIGHT: Final = 3
+MAX_CONCURRENT_PIECES: Final = 3
 """Number of pieces that are transferred concurrently in each direction."""
 TARGET_REQUEST_S: Final = 0.5
 """Target duration of one request."""
@@ -197,7 +197,7 @@ class TransferQueue(Generic[T]):
                     await slot.transfer.close()
 
     def _start_next_pieces(self) -> None:
-        while len(self._tasks) < IN_FLIGHT:
+        while len(self._tasks) < MAX_CONCURRENT_PIECES:
             taken = {slot.transfer.path for slot in self._cancelled}
             open_ = [
                 slot

@@ -47,7 +47,7 @@ from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, Prob
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Download, Plan
 from aeorsync.folder.observe import interrupted
-from aeorsync.folder.transfers import IN_FLIGHT
+from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.runtime import bridge
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
@@ -182,7 +182,7 @@ class _Pull:
                     self._context.remaining.deferred += left
 
         try:
-            await task_group(*(work() for _ in range(IN_FLIGHT)))
+            await task_group(*(work() for _ in range(MAX_CONCURRENT_PIECES)))
         finally:
             # Also after a failure or a cancel: what was placed has to be recorded.
             if self._placed:

@@ -50,7 +50,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, SyncedState, chunk_ranges
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
-from aeorsync.folder.transfers import IN_FLIGHT
+from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import task_group
@@ -74,7 +74,7 @@ async def send_file(context: PassContext, step: Upload, *, durable: bool = False
         while await sending.transfer_piece():
             pass
 
-    await task_group(*(send() for _ in range(IN_FLIGHT)))
+    await task_group(*(send() for _ in range(MAX_CONCURRENT_PIECES)))
 
 
 async def read_all_chunks(
