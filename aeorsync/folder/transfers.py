@@ -87,7 +87,7 @@ class Transfer(Protocol):
 T = TypeVar("T", bound=Transfer)
 
 
-class _Slot(msgspec.Struct, Generic[T], eq=False):
+class _QueuedTransfer(msgspec.Struct, Generic[T], eq=False):
     """A transfer in a queue.
 
     Attributes:
@@ -114,8 +114,8 @@ class TransferQueue(Generic[T]):
         """
         self._no_small_files = no_small_files
         self._on_end = on_end
-        self._slots: dict[str, _Slot[T]] = {}
-        self._cancelled: list[_Slot[T]] = []
+        self._slots: dict[str, _QueuedTransfer[T]] = {}
+        self._cancelled: list[_QueuedTransfer[T]] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
     def __len__(self) -> int:
@@ -146,7 +146,7 @@ class TransferQueue(Generic[T]):
 
     def requeue_finished(self, transfer: T) -> None:
         """Let a claimed transfer be claimed again later."""
-        self._slots[transfer.path] = _Slot(transfer, is_exhausted=True, has_ended=True)
+        self._slots[transfer.path] = _QueuedTransfer(transfer, is_exhausted=True, has_ended=True)
         self._on_end(transfer.path)
 
     def start(self, path: str, can_reuse: Callable[[T], bool], make: Callable[[], T]) -> None:
@@ -158,7 +158,7 @@ class TransferQueue(Generic[T]):
         slot = self._slots.get(path)
         if slot is None or not can_reuse(slot.transfer):
             self.cancel(path)
-            self._slots[path] = _Slot(make())
+            self._slots[path] = _QueuedTransfer(make())
             self._start_next_pieces()
 
     def cancel(self, path: str) -> None:
@@ -221,7 +221,7 @@ class TransferQueue(Generic[T]):
             self._start_next_pieces()
             task.result()
 
-    async def _transfer_piece(self, slot: _Slot[T]) -> None:
+    async def _transfer_piece(self, slot: _QueuedTransfer[T]) -> None:
         """Transfer one piece, and end the transfer after the last piece."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_MAX_YIELD_S):
@@ -237,7 +237,7 @@ class TransferQueue(Generic[T]):
         finally:
             slot.in_flight -= 1
 
-    async def _finish_transfer(self, slot: _Slot[T]) -> None:
+    async def _finish_transfer(self, slot: _QueuedTransfer[T]) -> None:
         """End a transfer that has no pieces left. Errors are raised later by `claim_finished`."""
         try:
             if slot.error is None and slot not in self._cancelled:
@@ -253,7 +253,7 @@ class TransferQueue(Generic[T]):
         else:
             self._on_end(slot.transfer.path)
 
-    async def _close_cancelled(self, slot: _Slot[T]) -> None:
+    async def _close_cancelled(self, slot: _QueuedTransfer[T]) -> None:
         """Close a cancelled transfer, so that another one can start for its path."""
         try:
             await slot.transfer.close()
