@@ -37,7 +37,7 @@ from aeorsync.folder.model.local import Fingerprint
 from aeorsync.runtime.disk import durable, leases, mounts, rename
 from aeorsync.runtime.disk.open_files import entries, open_to_read
 
-_PIECE: Final = 1 << 20
+_COPY_BLOCK_SIZE: Final = 1 << 20
 OPEN_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _MAKE: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _REOPEN: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
@@ -416,7 +416,7 @@ class Directory:
                 self._raise_changed(name)
             if found.st_nlink > 1:
                 with closing(self.create_staged_file()) as staged:
-                    while data := os.pread(handle, _PIECE, staged.size):
+                    while data := os.pread(handle, _COPY_BLOCK_SIZE, staged.size):
                         staged.write(data)
                     inherited = LocalMetadata.from_descriptor(handle)
                     staged.finish(
