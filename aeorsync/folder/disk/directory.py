@@ -38,7 +38,7 @@ from aeorsync.runtime.disk import durable, leases, mounts, rename
 from aeorsync.runtime.disk.open_files import entries, open_to_read
 
 _COPY_BLOCK_SIZE: Final = 1 << 20
-OPEN_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _MAKE: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _REOPEN: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_LINKS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
@@ -304,7 +304,7 @@ class Directory:
 
     def _remove_if_only_id_file(self, name: str) -> bool:
         """Remove a directory whose only entry is the ID file of a copied synced folder."""
-        with Handle(os.open(name, OPEN_FOLDER, dir_fd=self.handle)) as handle:
+        with Handle(os.open(name, OPEN_DIRECTORY_FLAGS, dir_fd=self.handle)) as handle:
             if any(entry.name != temp_names.ID_FILE for entry in entries(handle)):
                 return False
             os.unlink(temp_names.ID_FILE, dir_fd=handle)

@@ -39,7 +39,7 @@ from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory, Handle, RootSettings
+from aeorsync.folder.disk.directory import OPEN_DIRECTORY_FLAGS, Directory, Handle, RootSettings
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
@@ -210,7 +210,7 @@ class SafeRoot:
         handle = os.dup(self._handle)
         for component in path.split("/") if path else ():
             try:
-                below = os.open(component, OPEN_FOLDER, dir_fd=handle)
+                below = os.open(component, OPEN_DIRECTORY_FLAGS, dir_fd=handle)
             finally:
                 os.close(handle)
             handle = below

@@ -41,7 +41,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder import transfers
 from aeorsync.folder.disk import file_content, names
-from aeorsync.folder.disk.directory import OPEN_FOLDER, Directory
+from aeorsync.folder.disk.directory import OPEN_DIRECTORY_FLAGS, Directory
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -238,7 +238,7 @@ class Scan:
             if frame.folder.handle < 0:
                 handle: int = self._root.walk(path)
             else:
-                handle = os.open(name, OPEN_FOLDER, dir_fd=frame.folder.handle)
+                handle = os.open(name, OPEN_DIRECTORY_FLAGS, dir_fd=frame.folder.handle)
         except OSError as error:
             self.report_os_error(path, error)
             return None
