@@ -39,7 +39,7 @@ from aeorsync.runtime.disk.open_files import entries, open_to_read
 
 _COPY_BLOCK_SIZE: Final = 1 << 20
 OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_MAKE: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_CREATE_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _REOPEN: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_LINKS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
 _EXECUTE: Final = 0o111
@@ -313,7 +313,7 @@ class Directory:
     def create_staged_file(self) -> StagedFile:
         """Create an empty file under a temporary name, accessible only to its owner."""
         name = temp_names.staged_name(self.settings.tag)
-        handle = os.open(name, _MAKE, 0o600, dir_fd=self.handle)
+        handle = os.open(name, _CREATE_FLAGS, 0o600, dir_fd=self.handle)
         return StagedFile(
             self.handle, name, handle, local.inode(os.fstat(handle)), self.settings.mode
         )
