@@ -40,7 +40,7 @@ from aeorsync.runtime.disk.open_files import entries, open_to_read
 _COPY_BLOCK_SIZE: Final = 1 << 20
 OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _CREATE_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-_REOPEN: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_REOPEN_FLAGS: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_LINKS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
 _EXECUTE: Final = 0o111
 _PLAIN: Final = 0o666
@@ -324,7 +324,7 @@ class Directory:
         if found is None or (found.tag, found.role) != (self.settings.tag, "s"):
             return None
         try:
-            handle = os.open(name, _REOPEN, dir_fd=self.handle)
+            handle = os.open(name, _REOPEN_FLAGS, dir_fd=self.handle)
         except OSError:
             return None
         seen = os.fstat(handle)
