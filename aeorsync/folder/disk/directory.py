@@ -41,7 +41,7 @@ _COPY_BLOCK_SIZE: Final = 1 << 20
 OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _CREATE_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _REOPEN_FLAGS: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-_NO_LINKS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
+_NO_SYMLINK_ERRNOS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
 _EXECUTE: Final = 0o111
 _PLAIN: Final = 0o666
 _ACL_ATTRIBUTE: Final = "system.posix_acl_access"
@@ -341,7 +341,7 @@ class Directory:
         try:
             os.symlink(target, name, dir_fd=self.handle)
         except OSError as error:
-            if error.errno in _NO_LINKS:
+            if error.errno in _NO_SYMLINK_ERRNOS:
                 raise OSError(error.errno, "it does not support symbolic links", name) from error
             raise
         # Some file systems would set the times of the symlink's target (sshfs).
