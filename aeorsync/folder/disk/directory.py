@@ -42,7 +42,7 @@ OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.
 _CREATE_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _REOPEN_FLAGS: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_SYMLINK_ERRNOS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
-_EXECUTE: Final = 0o111
+_EXECUTE_BITS: Final = 0o111
 _PLAIN: Final = 0o666
 _ACL_ATTRIBUTE: Final = "system.posix_acl_access"
 _USER_ATTRIBUTES: Final = "user."
@@ -598,4 +598,4 @@ def with_executable(mode: int, *, executable: bool) -> int:
     """Return permission bits that let all who may read the file run it, or nobody."""
     if executable:
         return mode | ((mode & 0o444) >> 2) | 0o100
-    return mode & ~_EXECUTE
+    return mode & ~_EXECUTE_BITS
