@@ -43,7 +43,7 @@ _CREATE_FLAGS: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O
 _REOPEN_FLAGS: Final = os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _NO_SYMLINK_ERRNOS: Final = {errno.EPERM, errno.ENOSYS, errno.EOPNOTSUPP}
 _EXECUTE_BITS: Final = 0o111
-_PLAIN: Final = 0o666
+_DEFAULT_FILE_MODE: Final = 0o666
 _ACL_ATTRIBUTE: Final = "system.posix_acl_access"
 _USER_ATTRIBUTES: Final = "user."
 """Other namespaces vouch for the old content, as ``security.capability`` does."""
@@ -184,7 +184,7 @@ class StagedFile(msgspec.Struct):
         if inherited is not None:
             inherited.apply_to(self.handle)
         bits = (
-            (_PLAIN & self.mode) if inherited is None else add_read_bits(inherited.mode, opened & self.mode)
+            (_DEFAULT_FILE_MODE & self.mode) if inherited is None else add_read_bits(inherited.mode, opened & self.mode)
         )
         bits = restrict_mode(bits, closed)
         with suppress(PermissionError):  # we own the file, so this disk has no modes
