@@ -15,7 +15,7 @@ import pytest
 
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import file_content
-from aeorsync.folder.disk.directory import ChangedError
+from aeorsync.folder.disk.directory import EntryChangedError
 from aeorsync.folder.disk.root import SafeRoot, disk_errors
 from aeorsync.folder.model.local import Content, Fingerprint
 from aeorsync.folder.scan import listing
@@ -147,11 +147,11 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
     with meanwhile(edit), root.folder() as folder:
         for number in range(5 * ROUNDS):
             seen, text = folder.fingerprint("file"), None
-            with suppress(OSError, ChangedError), open(folder.open("file")) as file:  # noqa: PTH123
+            with suppress(OSError, EntryChangedError), open(folder.open("file")) as file:  # noqa: PTH123
                 read = file.read()
                 text = read if Fingerprint.of(os.fstat(file.fileno())) == seen else None
             if seen is None or text is not None:
-                with suppress(ChangedError):
+                with suppress(EntryChangedError):
                     put(folder, "file", seen, f"theirs {number}")
                     overwritten.add(text)
     left = texts(root.path)
@@ -182,7 +182,7 @@ def test_a_file_saved_during_a_replacement_race_is_kept(
 
     for name in ("rename_new", "exchange"):
         monkeypatch.setattr(rename, name, around(getattr(rename, name)))
-    with root.folder() as folder, suppress(ChangedError):
+    with root.folder() as folder, suppress(EntryChangedError):
         change(folder, verb, "file", folder.fingerprint("file"))
     assert sorted(texts(root.path).values()) == sorted(moments)
     assert texts(root.path)["file"] == moments[-1]

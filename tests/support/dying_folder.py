@@ -59,7 +59,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
                 staged.write(b"theirs")
                 staged.finish(5, executable=False)
                 folder.place(staged, "file", seen)
-        except directory.ChangedError:
+        except directory.EntryChangedError:
             pass
 
 

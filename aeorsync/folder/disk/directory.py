@@ -12,7 +12,7 @@ check alone:
     delete     the entry is renamed to a temporary name, then compared, then deleted
 
 If the old entry is not as expected, or another program has it open for writing, it gets its name
-back and the call raises `ChangedError`. If the user has reused that name in the meantime, the
+back and the call raises `EntryChangedError`. If the user has reused that name in the meantime, the
 entry gets a similar one (``name (rescued 1f3a)``). User data is therefore never lost. At worst, a
 name refers to the wrong one of two versions for some microseconds.
 """
@@ -49,11 +49,11 @@ _USER_ATTRIBUTES: Final = "user."
 """Other namespaces vouch for the old content, as ``security.capability`` does."""
 
 
-class ChangedError(StaleError):
+class EntryChangedError(StaleError):
     """The entry is not as expected, so it was left unchanged."""
 
 
-class ReplacedError(ChangedError):
+class ReplacedError(EntryChangedError):
     """Another program moved or replaced the entry right after it was installed."""
 
 
@@ -240,7 +240,7 @@ class Directory:
             return found and LocalMetadata(found.st_mode & 0o777, found.st_uid, found.st_gid)
 
     def open(self, name: str) -> Handle:
-        """Open a file for reading; the caller closes it. `ChangedError` if it is not a file."""
+        """Open a file for reading; the caller closes it. `EntryChangedError` if it is not a file."""
         try:
             handle = open_to_read(name, self.handle)
         except OSError as error:
@@ -260,7 +260,7 @@ class Directory:
 
     def head(self, name: str, size: int) -> bytes:
         """Return the first bytes of a file; none if it cannot be read."""
-        with suppress(OSError, ChangedError), self.open(name) as handle:
+        with suppress(OSError, EntryChangedError), self.open(name) as handle:
             return os.pread(handle, size, 0)
         return b""
 
@@ -519,7 +519,7 @@ class Directory:
         except OSError:
             self.restore_name(temp_name, name)
             raise
-        except ChangedError:
+        except EntryChangedError:
             os.unlink(temp_name, dir_fd=self.handle)
             raise
         os.unlink(temp_name, dir_fd=self.handle)
@@ -566,7 +566,7 @@ class Directory:
         """Raise if the directory was moved, because it may now be outside the root."""
         if not self.settings.path_resolves_to(self.path, self._stat_self):
             shown = local.printable(self.path)
-            raise ChangedError(f"{shown} was moved away meanwhile; it will be checked again")
+            raise EntryChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 
     def require_exact_name(self, name: str, *, in_any_form: bool = False) -> None:
         """Raise `NameTakenError` if the file system resolves a name to another entry."""
@@ -583,13 +583,13 @@ class Directory:
 
     @contextmanager
     def _missing_as_changed(self, name: str) -> Iterator[None]:
-        """Raise `ChangedError` in place of `FileNotFoundError`."""
+        """Raise `EntryChangedError` in place of `FileNotFoundError`."""
         try:
             yield
         except FileNotFoundError:
             self._raise_changed(name)
 
-    def _raise_changed(self, name: str, kind: type[ChangedError] = ChangedError) -> Never:
+    def _raise_changed(self, name: str, kind: type[EntryChangedError] = EntryChangedError) -> Never:
         path = local.printable(local.join(self.path, name))
         raise kind(f"{path} changed or is in use by another program; it is kept as it is")
 

@@ -34,7 +34,7 @@ from aeorsync.folder.chunks import (
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content, names
 from aeorsync.folder.disk.directory import (
-    ChangedError,
+    EntryChangedError,
     Directory,
     NameTakenError,
     ReplacedError,
@@ -400,7 +400,7 @@ class LocalWriter:
             return
         if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
             self._context.ledger.mark_racy([path])
-            raise ChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
+            raise EntryChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
     def _synced_state(
         self, fingerprint: Fingerprint, download: Download, chunks: bytes

@@ -41,7 +41,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.directory import ChangedError, Directory
+from aeorsync.folder.disk.directory import EntryChangedError, Directory
 from aeorsync.folder.disk.root import DiskError, ParentGoneError, SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
@@ -407,7 +407,7 @@ def _read(folder: Directory, name: str) -> bytes | None:
             data = os.pread(handle, MAX_FILE + 1, 0)
     except FileNotFoundError:
         return None
-    except ChangedError as error:
+    except EntryChangedError as error:
         what = "it is not a regular file; replace it with a file that contains the patterns"
         raise _UnreadableRulesError(ProblemReason.UNREADABLE, what) from error
     except PermissionError as error:

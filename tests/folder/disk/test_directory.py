@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.folder.disk import directory
-from aeorsync.folder.disk.directory import ChangedError, Directory, NameTakenError
+from aeorsync.folder.disk.directory import EntryChangedError, Directory, NameTakenError
 from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import entries
@@ -35,7 +35,7 @@ def test_a_file_is_replaced_atomically_and_only_if_its_fingerprint_matches(
     if "links" in lacks:  # as exFAT through FUSE
         monkeypatch.setattr(os, "link", Mock(side_effect=PermissionError(errno.EPERM, "no links")))
     put(folder, "file", None, "one")
-    with pytest.raises(ChangedError):
+    with pytest.raises(EntryChangedError):
         put(folder, "file", None)
     assert texts(root.path) == {"file": "one"}
     put(folder, "file", folder.fingerprint("file"), "two")
@@ -44,7 +44,7 @@ def test_a_file_is_replaced_atomically_and_only_if_its_fingerprint_matches(
     assert seen.mtime_ns == 1_000_000_007
     (root.path / "file").write_text("mine")
     for verb in ("place", "remove"):
-        with pytest.raises(ChangedError):
+        with pytest.raises(EntryChangedError):
             change(folder, verb, "file", seen)
     folder.move("file", folder, "moved", folder.fingerprint("file"))
     assert texts(root.path) == {"moved": "mine"}
@@ -58,7 +58,7 @@ def test_a_file_that_another_program_is_writing_is_not_replaced_or_removed(
 ) -> None:
     (root.path / "log").write_text("one\n")
     with (root.path / "log").open("a") as log:
-        with pytest.raises(ChangedError):
+        with pytest.raises(EntryChangedError):
             change(folder, verb, "log", folder.fingerprint("log"))
         log.write("two\n")
     assert texts(root.path) == {"log": "one\ntwo\n"}
@@ -71,7 +71,7 @@ def test_a_displaced_file_that_cannot_be_checked_gets_its_name_back(
     (root.path / "log").write_text("mine")
     # As while a file server, such as Samba, holds a lease for one of its clients.
     monkeypatch.setattr(directory, "open_to_read", Mock(side_effect=BlockingIOError))
-    with pytest.raises(ChangedError):
+    with pytest.raises(EntryChangedError):
         change(folder, verb, "log", folder.fingerprint("log"))
     assert texts(root.path) == {"log": "mine"}
 
@@ -84,7 +84,7 @@ def test_symlinks_are_never_followed(root: SafeRoot, folder: Directory, tmp_path
     with pytest.raises(ParentGoneError), root.folder("link"):
         pass
     for name in ("link", "to a file"):
-        with pytest.raises(ChangedError):
+        with pytest.raises(EntryChangedError):
             folder.open(name)
 
 
@@ -142,7 +142,7 @@ def test_symlinks_are_placed_and_moved_and_only_empty_directories_are_removed(
 def test_a_move_does_not_overwrite_an_existing_file(root: SafeRoot, folder: Directory) -> None:
     for name in ("one", "two"):
         (root.path / name).write_text(name)
-    with pytest.raises(ChangedError):
+    with pytest.raises(EntryChangedError):
         folder.move("one", folder, "two", folder.fingerprint("one"))
     assert texts(root.path) == {"one": "one", "two": "two"}
 
@@ -152,9 +152,9 @@ def test_nothing_is_put_in_a_folder_that_was_moved_away(root: SafeRoot, tmp_path
     with root.folder("a") as folder:
         (root.path / "a").rename(tmp_path / "away")
         (root.path / "a").mkdir()
-        with pytest.raises(ChangedError):
+        with pytest.raises(EntryChangedError):
             put(folder, "file", None)
-        with pytest.raises(ChangedError):
+        with pytest.raises(EntryChangedError):
             folder.make_folder("b")
     assert texts(tmp_path / "away") == {}
 
