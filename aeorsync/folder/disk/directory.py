@@ -57,7 +57,7 @@ class ReplacedError(EntryChangedError):
     """Another program moved or replaced the entry right after it was installed."""
 
 
-class NameTakenError(ConflictError):
+class NameCollisionError(ConflictError):
     """The file system treats the name as that of another entry, which is kept."""
 
 
@@ -569,10 +569,10 @@ class Directory:
             raise EntryChangedError(f"{shown} was moved away meanwhile; it will be checked again")
 
     def require_exact_name(self, name: str, *, in_any_form: bool = False) -> None:
-        """Raise `NameTakenError` if the file system resolves a name to another entry."""
+        """Raise `NameCollisionError` if the file system resolves a name to another entry."""
         if names.is_misnamed(self.handle, name, in_any_form=in_any_form):
             shown = local.printable(local.join(self.path, name))
-            raise NameTakenError(
+            raise NameCollisionError(
                 f"{shown} cannot be written: this disk treats its name as that of another "
                 "entry, which was kept; rename one of them"
             )

@@ -29,7 +29,7 @@ from aeorsync.folder.chunks import (
     split_chunk_ids,
 )
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.directory import Directory, NameTakenError, StagedFile
+from aeorsync.folder.disk.directory import Directory, NameCollisionError, StagedFile
 from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
 from aeorsync.folder.download.local_writer import (
     LocalWriter,
@@ -56,7 +56,7 @@ PER_FILE_ERRORS: Final = (
     CorruptError,
     DiskError,
     ForgedError,
-    NameTakenError,
+    NameCollisionError,
     NoFolderError,
     StaleError,
 )

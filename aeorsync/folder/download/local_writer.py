@@ -36,7 +36,7 @@ from aeorsync.folder.disk import file_content, names
 from aeorsync.folder.disk.directory import (
     EntryChangedError,
     Directory,
-    NameTakenError,
+    NameCollisionError,
     ReplacedError,
     StagedFile,
 )
@@ -179,7 +179,7 @@ class LocalWriter:
                 try:
                     with context.root.open_parent(path) as (above, name):
                         above.require_exact_name(name, in_any_form=True)
-                except NameTakenError as error:
+                except NameCollisionError as error:
                     refused.add(path)
                     context.report_problem(path, ProblemReason.CLASH, error.message)
                 except AeorError:
@@ -342,7 +342,7 @@ class LocalWriter:
                 self.replaced.add(path)
         elif isinstance(error, CorruptError):
             self._context.report_problem(path, ProblemReason.MISSING_CONTENT, error.message)
-        elif isinstance(error, NameTakenError | NoFolderError):
+        elif isinstance(error, NameCollisionError | NoFolderError):
             self._context.report_problem(path, ProblemReason.CLASH, error.message)
         elif isinstance(error, BadNameError):
             self._context.report_problem(path, ProblemReason.NAME, error.message)

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.folder.disk import directory
-from aeorsync.folder.disk.directory import EntryChangedError, Directory, NameTakenError
+from aeorsync.folder.disk.directory import EntryChangedError, Directory, NameCollisionError
 from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import entries
@@ -167,9 +167,9 @@ def test_names_that_collide_on_a_case_insensitive_disk_are_reported(
     fold_case(monkeypatch)
     with root.folder() as folder:
         for expected in (None, folder.fingerprint("readme")):
-            with pytest.raises(NameTakenError, match="readme"):
+            with pytest.raises(NameCollisionError, match="readme"):
                 put(folder, "readme", expected)
-        with pytest.raises(NameTakenError, match="docs"):
+        with pytest.raises(NameCollisionError, match="docs"):
             folder.make_folder("docs")
         put(folder, "README", folder.fingerprint("README"), "newer")
         folder.make_folder("Docs")
