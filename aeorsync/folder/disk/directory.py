@@ -61,7 +61,7 @@ class NameCollisionError(ConflictError):
     """The file system treats the name as that of another entry, which is kept."""
 
 
-class Handle(int):
+class FileDescriptor(int):
     """A descriptor, which a ``with`` block closes at its end."""
 
     __slots__ = ()
@@ -239,7 +239,7 @@ class Directory:
             found = self.stat(name)
             return found and LocalMetadata(found.st_mode & 0o777, found.st_uid, found.st_gid)
 
-    def open(self, name: str) -> Handle:
+    def open(self, name: str) -> FileDescriptor:
         """Open a file for reading; the caller closes it. `EntryChangedError` if it is not a file."""
         try:
             handle = open_to_read(name, self.handle)
@@ -250,9 +250,9 @@ class Directory:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
             os.close(handle)
             self._raise_changed(name)
-        return Handle(handle)
+        return FileDescriptor(handle)
 
-    def open_for_hashing(self, name: str) -> Handle:
+    def open_for_hashing(self, name: str) -> FileDescriptor:
         """Open a file for hashing, so that a later write changes its fingerprint."""
         handle = self.open(name)
         leases.ensure_next_write_updates_times(handle)
@@ -304,7 +304,7 @@ class Directory:
 
     def _remove_if_only_id_file(self, name: str) -> bool:
         """Remove a directory whose only entry is the ID file of a copied synced folder."""
-        with Handle(os.open(name, OPEN_DIRECTORY_FLAGS, dir_fd=self.handle)) as handle:
+        with FileDescriptor(os.open(name, OPEN_DIRECTORY_FLAGS, dir_fd=self.handle)) as handle:
             if any(entry.name != temp_names.ID_FILE for entry in entries(handle)):
                 return False
             os.unlink(temp_names.ID_FILE, dir_fd=handle)
@@ -552,7 +552,7 @@ class Directory:
             return True
         except OSError:
             return False  # as while a file server holds a lease for a program that has it open
-        with Handle(handle):
+        with FileDescriptor(handle):
             if leases.is_open_for_writing(handle):
                 return False
             after = Fingerprint.of(os.fstat(handle))

@@ -35,7 +35,7 @@ import msgspec
 
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.directory import Directory, Handle
+from aeorsync.folder.disk.directory import Directory, FileDescriptor
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk import mounts, rename
@@ -139,14 +139,14 @@ def is_there(ledger: Path, path: Path) -> bool:
     """Whether a ledger's folder is currently at the given path."""
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
-        with Handle(os.open(path, _OPEN)) as handle:
+        with FileDescriptor(os.open(path, _OPEN)) as handle:
             return wanted is not None and wanted.matches_folder(handle, RootId.from_descriptor(handle))
     return False
 
 
 def _root_id_at(path: Path) -> RootId | None:
     """Return the identity of the folder at a path; None when there is none."""
-    with suppress(OSError), Handle(os.open(path, _OPEN)) as handle:
+    with suppress(OSError), FileDescriptor(os.open(path, _OPEN)) as handle:
         return RootId.from_descriptor(handle)
     return None
 
@@ -186,7 +186,7 @@ def read_attribute(folder: int, name: str) -> str:
 def read_file(folder: int, name: str, max_bytes: int) -> str:
     """Return the start of a file written by `write_file`, or "" if it is missing."""
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-    with suppress(OSError), Handle(os.open(name, flags, dir_fd=folder)) as handle:
+    with suppress(OSError), FileDescriptor(os.open(name, flags, dir_fd=folder)) as handle:
         return os.read(handle, max_bytes).decode("ascii", "replace")
     return ""
 

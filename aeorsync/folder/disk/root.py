@@ -39,7 +39,7 @@ from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.directory import OPEN_DIRECTORY_FLAGS, Directory, Handle, RootSettings
+from aeorsync.folder.disk.directory import OPEN_DIRECTORY_FLAGS, Directory, FileDescriptor, RootSettings
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock
@@ -205,7 +205,7 @@ class SafeRoot:
         with self.folder(local.parent(path)) as folder, disk_errors(path):
             yield folder, local.name(path)
 
-    def walk(self, path: str) -> Handle:
+    def walk(self, path: str) -> FileDescriptor:
         """Open a folder; the caller closes it."""
         handle = os.dup(self._handle)
         for component in path.split("/") if path else ():
@@ -214,7 +214,7 @@ class SafeRoot:
             finally:
                 os.close(handle)
             handle = below
-        return Handle(handle)
+        return FileDescriptor(handle)
 
     def require_free_space(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
@@ -234,7 +234,7 @@ class SafeRoot:
         # This runs for each installed file, so let the kernel resolve the path if it can.
         quick = beneath.open_folder(self._handle, path)
         try:
-            handle = self.walk(path) if quick is None else Handle(quick)
+            handle = self.walk(path) if quick is None else FileDescriptor(quick)
         except OSError:
             return False
         with handle:

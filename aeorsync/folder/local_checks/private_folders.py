@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from aeorsync.errors import AeorError, OtherFolderError
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.directory import Handle
+from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.ledger import private_key
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
@@ -94,7 +94,7 @@ class PrivateFolders:
         if not self._recorded:
             return False
         if isinstance(directory, Path):
-            with suppress(OSError), Handle(os.open(directory, _OPEN)) as handle:
+            with suppress(OSError), FileDescriptor(os.open(directory, _OPEN)) as handle:
                 return self._is_recorded(handle)
             return False
         folder_id = identity.read(directory)
