@@ -24,21 +24,21 @@ from aeorsync.folder.model.local import SyncedState
 from aeorsync.runtime.disk.birth import birth_ns
 
 UNKNOWN: Final = 0
-_OWN_BITS: Final = 47
+_DIRECTORY_ID_BITS: Final = 47
 _TOP_BITS: Final = 15
 
 
 def read_ids(root: SafeRoot, paths: Iterable[str]) -> dict[str, int]:
     """Return the IDs of the paths that are directories, if the disk can identify them."""
     with root.folder() as top:
-        prefix = _id_prefix(root, top.handle) << _OWN_BITS
+        prefix = _id_prefix(root, top.handle) << _DIRECTORY_ID_BITS
         hashes = ((path, _hash_directory_identity(root, top.handle, path)) for path in paths)
-        return {path: prefix | one % (1 << _OWN_BITS) for path, one in hashes if one}
+        return {path: prefix | one % (1 << _DIRECTORY_ID_BITS) for path, one in hashes if one}
 
 
 def is_comparable(one: int, other: int) -> bool:
     """Whether two ids are known, and were read in the same top folder."""
-    return UNKNOWN not in {one, other} and one >> _OWN_BITS == other >> _OWN_BITS
+    return UNKNOWN not in {one, other} and one >> _DIRECTORY_ID_BITS == other >> _DIRECTORY_ID_BITS
 
 
 def id_of(synced: SyncedState | None) -> int:
@@ -79,7 +79,7 @@ def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
     rows = ledger.select(
         "SELECT path, name FROM entries JOIN folders ON id = folder"
         " WHERE kind = ? AND mtime >> ? != ?",
-        (int(Kind.DIRECTORY), _OWN_BITS, prefix),
+        (int(Kind.DIRECTORY), _DIRECTORY_ID_BITS, prefix),
     )
     if ids := read_ids(root, (local.join(folder, name) for folder, name in rows)):
         store_ids(ledger, ids)
