@@ -25,7 +25,7 @@ from aeorsync.runtime.disk.birth import birth_ns
 
 UNKNOWN: Final = 0
 _DIRECTORY_ID_BITS: Final = 47
-_TOP_BITS: Final = 15
+_ROOT_ID_BITS: Final = 15
 
 
 def read_ids(root: SafeRoot, paths: Iterable[str]) -> dict[str, int]:
@@ -87,7 +87,7 @@ def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
 
 def _id_prefix(root: SafeRoot, top: int) -> int:
     """Return the upper bits of all ids in a top folder; never 0."""
-    return _hash_directory_identity(root, top, ".") % (1 << _TOP_BITS) or 1
+    return _hash_directory_identity(root, top, ".") % (1 << _ROOT_ID_BITS) or 1
 
 
 def _hash_directory_identity(root: SafeRoot, top: int, path: str) -> int:
