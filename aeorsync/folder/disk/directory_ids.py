@@ -41,7 +41,7 @@ def is_comparable(one: int, other: int) -> bool:
     return UNKNOWN not in {one, other} and one >> _DIRECTORY_ID_BITS == other >> _DIRECTORY_ID_BITS
 
 
-def id_of(synced: SyncedState | None) -> int:
+def stored_directory_id(synced: SyncedState | None) -> int:
     """Return the stored ID of a synced directory, or `UNKNOWN` for anything else."""
     return synced.mtime_ns if synced is not None and synced.kind is Kind.DIRECTORY else UNKNOWN
 
@@ -55,7 +55,7 @@ def with_ids(
     """
     rows = {path: one for path, one in states.items() if one is not None}
     directories = [path for path, one in rows.items() if one.kind is Kind.DIRECTORY]
-    ids = {path: id_of(ledger.synced_state(path)) for path in directories}
+    ids = {path: stored_directory_id(ledger.synced_state(path)) for path in directories}
     if unknown := [path for path, one in ids.items() if one == UNKNOWN]:
         ids |= read_ids(root, unknown)
     rows |= {path: replace(rows[path], mtime_ns=one) for path, one in ids.items()}

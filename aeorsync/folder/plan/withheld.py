@@ -175,7 +175,7 @@ class WithheldFinder:
             path = local.join(folder, FILE_NAME)
             # Nobody else can have edited an ignore file that is not synced.
             is_own = path in self._local_changes or before.outermost_ignored(path, is_folder=False)
-            was = directory_ids.id_of(self._context.ledger.synced_state(folder))
+            was = directory_ids.stored_directory_id(self._context.ledger.synced_state(folder))
             now = ids.get(folder, directory_ids.UNKNOWN)
             is_other_directory = was != now and directory_ids.is_comparable(was, now)
             if is_other_directory or (is_own and folder in self._current):
