@@ -46,7 +46,7 @@ def stored_directory_id(synced: SyncedState | None) -> int:
     return synced.mtime_ns if synced is not None and synced.kind is Kind.DIRECTORY else UNKNOWN
 
 
-def with_ids(
+def add_directory_ids(
     root: SafeRoot, ledger: Ledger, states: Mapping[str, SyncedState | None]
 ) -> Iterable[tuple[str, SyncedState]]:
     """Return the rows to record for new synced states, adding each directory's ID.
