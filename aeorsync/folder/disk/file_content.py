@@ -28,7 +28,7 @@ from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
 from aeorsync.wire.framing import Chunk
 
-_CHANGED: Final = "it changed while it was read; it will be checked again"
+_CHANGED_MESSAGE: Final = "it changed while it was read; it will be checked again"
 _PLAIN: Final = stat.S_IFREG
 _RUN: Final = stat.S_IFREG | stat.S_IXUSR
 _MODE: Final = 0o170000 | stat.S_IXUSR
@@ -114,7 +114,7 @@ def require_content(
         )
         if has_grown and _hash(handle, fingerprint.size) == found.hash:
             return
-    raise StaleError(_CHANGED)
+    raise StaleError(_CHANGED_MESSAGE)
 
 
 def read_wanted_chunks(
@@ -219,7 +219,7 @@ def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
         _RUN if fingerprint.executable else _PLAIN
     )
     if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.of(found) != fingerprint):
-        raise StaleError(_CHANGED)
+        raise StaleError(_CHANGED_MESSAGE)
     return found.st_mode & 0o777
 
 
@@ -234,7 +234,7 @@ def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
         seen = Fingerprint.of(os.fstat(handle))
         found = seen and read(handle, folder.settings.chunking, seen.size)
         if seen is None or found is None or found.size != seen.size:
-            raise StaleError(_CHANGED)
+            raise StaleError(_CHANGED_MESSAGE)
         require_unchanged(handle, seen)
     return seen, found
 
@@ -338,7 +338,7 @@ def read_range(
     data = os.pread(handle, chunk_range.size, chunk_range.start)
     name, _, chunk = _make_chunk(data, chunking)
     if name != chunk_range.id:
-        raise StaleError(_CHANGED)
+        raise StaleError(_CHANGED_MESSAGE)
     return data, chunk
 
 
