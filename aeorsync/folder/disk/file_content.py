@@ -30,7 +30,7 @@ from aeorsync.wire.framing import Chunk
 
 _CHANGED_MESSAGE: Final = "it changed while it was read; it will be checked again"
 _NON_EXECUTABLE_MODE: Final = stat.S_IFREG
-_RUN: Final = stat.S_IFREG | stat.S_IXUSR
+_EXECUTABLE_MODE: Final = stat.S_IFREG | stat.S_IXUSR
 _MODE: Final = 0o170000 | stat.S_IXUSR
 _PIECE: Final = 4 << 20
 Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
@@ -216,7 +216,7 @@ def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
     fingerprints = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     # The quick comparison mostly suffices; else compare the fingerprints.
     is_same = fingerprints == fingerprint[1:5] and found.st_mode & _MODE == (
-        _RUN if fingerprint.executable else _NON_EXECUTABLE_MODE
+        _EXECUTABLE_MODE if fingerprint.executable else _NON_EXECUTABLE_MODE
     )
     if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.of(found) != fingerprint):
         raise StaleError(_CHANGED_MESSAGE)
