@@ -31,7 +31,7 @@ from aeorsync.wire.framing import Chunk
 _CHANGED_MESSAGE: Final = "it changed while it was read; it will be checked again"
 _NON_EXECUTABLE_MODE: Final = stat.S_IFREG
 _EXECUTABLE_MODE: Final = stat.S_IFREG | stat.S_IXUSR
-_MODE: Final = 0o170000 | stat.S_IXUSR
+_TYPE_AND_EXECUTE_MASK: Final = 0o170000 | stat.S_IXUSR
 _PIECE: Final = 4 << 20
 Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
 """The id of a chunk, how many bytes of the file it holds, and the chunk."""
@@ -215,7 +215,7 @@ def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
     found = os.fstat(handle)
     fingerprints = found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino
     # The quick comparison mostly suffices; else compare the fingerprints.
-    is_same = fingerprints == fingerprint[1:5] and found.st_mode & _MODE == (
+    is_same = fingerprints == fingerprint[1:5] and found.st_mode & _TYPE_AND_EXECUTE_MASK == (
         _EXECUTABLE_MODE if fingerprint.executable else _NON_EXECUTABLE_MODE
     )
     if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.of(found) != fingerprint):
