@@ -32,7 +32,7 @@ _CHANGED_MESSAGE: Final = "it changed while it was read; it will be checked agai
 _NON_EXECUTABLE_MODE: Final = stat.S_IFREG
 _EXECUTABLE_MODE: Final = stat.S_IFREG | stat.S_IXUSR
 _TYPE_AND_EXECUTE_MASK: Final = 0o170000 | stat.S_IXUSR
-_PIECE: Final = 4 << 20
+_READ_BLOCK_SIZE: Final = 4 << 20
 Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
 """The id of a chunk, how many bytes of the file it holds, and the chunk."""
 
@@ -351,7 +351,7 @@ def _pieces(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     """Yield the file, piece by piece, unless the caller is cancelled."""
     at = 0
     while data := os.pread(
-        handle, _PIECE if max_bytes is None else min(_PIECE, max_bytes - at), at
+        handle, _READ_BLOCK_SIZE if max_bytes is None else min(_READ_BLOCK_SIZE, max_bytes - at), at
     ):
         yield data
         at += len(data)
