@@ -33,7 +33,7 @@ _NON_EXECUTABLE_MODE: Final = stat.S_IFREG
 _EXECUTABLE_MODE: Final = stat.S_IFREG | stat.S_IXUSR
 _TYPE_AND_EXECUTE_MASK: Final = 0o170000 | stat.S_IXUSR
 _READ_BLOCK_SIZE: Final = 4 << 20
-Cut: TypeAlias = tuple[bytes, int, memoryview | bytes]
+HashedChunk: TypeAlias = tuple[bytes, int, memoryview | bytes]
 """The id of a chunk, how many bytes of the file it holds, and the chunk."""
 
 
@@ -278,7 +278,7 @@ class FileChunker:
         self._chunking = chunking
         self._max_bytes = max_bytes
         self._file_hasher = hasher()
-        self._pending_hash: Future[list[Cut]] | None = None
+        self._pending_hash: Future[list[HashedChunk]] | None = None
         self.size = 0
 
     @property
@@ -286,7 +286,7 @@ class FileChunker:
         """The hash of the whole file; valid after the last chunk."""
         return self._file_hasher.digest()
 
-    def chunks(self) -> Iterator[Cut]:
+    def chunks(self) -> Iterator[HashedChunk]:
         """Yield the chunks; their bytes are never overwritten."""
         chunker = Chunker(self._chunking)
         for piece in _pieces(self._handle, self._max_bytes):
@@ -299,11 +299,11 @@ class FileChunker:
         if rest := chunker.finish():
             yield _make_chunk(rest, self._chunking)
 
-    def _hash_piece(self, piece: bytes, views: Iterable[memoryview]) -> list[Cut]:
+    def _hash_piece(self, piece: bytes, views: Iterable[memoryview]) -> list[HashedChunk]:
         self._file_hasher.update(piece)
         return [_make_chunk(view, self._chunking) for view in views]
 
-    def _wait_for_hashed_chunks(self) -> list[Cut]:
+    def _wait_for_hashed_chunks(self) -> list[HashedChunk]:
         """Return the chunks of the last piece, once it is hashed."""
         ahead, self._pending_hash = self._pending_hash, None
         return [] if ahead is None else ahead.result()
@@ -314,7 +314,7 @@ def content_from_bytes(data: bytes, chunking: Chunking = PLAIN) -> Content:
     return split_into_chunks(data, chunking)[0]
 
 
-def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[Cut]]:
+def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[HashedChunk]]:
     """Return the content of a file whose bytes are given, and its chunks."""
     size = len(data)
     if 0 < size <= MIN_CHUNK:
@@ -342,7 +342,7 @@ def read_range(
     return data, chunk
 
 
-def _make_chunk(part: bytes | memoryview, chunking: Chunking) -> Cut:
+def _make_chunk(part: bytes | memoryview, chunking: Chunking) -> HashedChunk:
     chunk = chunking.to_chunk(part)
     return chunk_id(chunk), len(part), chunk
 

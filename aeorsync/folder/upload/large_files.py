@@ -39,7 +39,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk.file_content import (
-    Cut,
+    HashedChunk,
     FileChunker,
     read_chunks,
     read_edited,
@@ -193,7 +193,7 @@ class NewUpload(LargeUpload):
         self._handle = -1
         self._may_grow = False
         self._cutting: FileChunker | None = None
-        self._chunks: Iterator[Cut] = iter(())
+        self._chunks: Iterator[HashedChunk] = iter(())
         self._seen_ids: set[bytes] = set()
         self._cut: list[bytes] = []
         self._read = 0
