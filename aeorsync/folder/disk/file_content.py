@@ -86,7 +86,7 @@ def read_files(
     return found
 
 
-def read_edited(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
+def hash_edited_file(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     """Read a file of any size, of which the server has another version; see `require_content`."""
     with root.open_parent(source.path) as (folder, name), folder.open_for_hashing(name) as handle:
         found = read(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)

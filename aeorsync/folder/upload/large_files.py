@@ -42,7 +42,7 @@ from aeorsync.folder.disk.file_content import (
     HashedChunk,
     FileChunker,
     read_chunks,
-    read_edited,
+    hash_edited_file,
     require_content,
 )
 from aeorsync.folder.disk.root import DiskError, disk_errors
@@ -167,7 +167,7 @@ class LargeUpload:
         if self.step.is_unread:
             may_grow = self.context.keeps_changing(self.path)
             content = await bridge.run(
-                read_edited, self.context.root, self.step, may_grow=may_grow
+                hash_edited_file, self.context.root, self.step, may_grow=may_grow
             )
             self.step = self.step.with_content(content)
         first = {chunk_range.id: chunk_range for chunk_range in _chunk_ranges_of(self.step)}
