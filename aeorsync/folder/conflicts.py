@@ -39,7 +39,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import content_of, modes_of
+from aeorsync.folder.disk.file_content import content_of, read_modes
 from aeorsync.folder.disk.root import ParentGoneError
 from aeorsync.folder.download.large_files import fetch_file
 from aeorsync.folder.download.local_writer import LocalWriter
@@ -458,7 +458,7 @@ async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
     winner = await bridge.run(context.ledger.synced_state, edit.path)
     if winner is not None and winner.base == edit.copy.etag:
         winner = None  # the visible version is gone, and this one is visible now
-    modes = await bridge.run(modes_of, context.root, [found.path])
+    modes = await bridge.run(read_modes, context.root, [found.path])
     if modes is not None and found.path not in modes:
         raise StaleError("it no longer exists")
     mode = None if modes is None else modes[found.path]

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk.file_content import modes_of
+from aeorsync.folder.disk.file_content import read_modes
 from aeorsync.folder.disk.root import SafeRoot
 from tests.folder.stories import Person, share, sync
 
@@ -80,7 +80,7 @@ def test_an_executable_that_is_recreated_during_upload_stays_executable(
 
     def between(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
         a.delete("tool")
-        found = modes_of(root, paths)
+        found = read_modes(root, paths)
         unpack()
         return found
 

@@ -190,7 +190,7 @@ def _read_ranges(
         ]
 
 
-def modes_of(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
+def read_modes(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
     """Return the permission bits of the paths that still exist. Blocking.
 
     Returns None if the disk has no permissions (FAT, exFAT, NTFS, SMB) and shows every file as

@@ -80,7 +80,7 @@ def build_request(
     """Return the request that commits a batch, of which all files were read.
 
     ``since`` is the cursor; None to have the server report this commit like any other change.
-    ``modes`` are the permission bits (`file_content.modes_of`).
+    ``modes`` are the permission bits (`file_content.read_modes`).
     """
     absolute = scope.absolute
     bits = modes or {}

@@ -49,7 +49,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.file_content import ReadResults, modes_of, read_files, read_wanted_chunks
+from aeorsync.folder.disk.file_content import ReadResults, read_modes, read_files, read_wanted_chunks
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import (
     Deleted,
@@ -362,7 +362,7 @@ class _Push:
         known, paths = self._modes, [upload.path for upload in batch.uploads]
         read = {path: known.pop(path) for path in paths if path in known}
         paths = [path for path in paths if path not in read]
-        modes = await bridge.run(modes_of, self._context.root, paths)
+        modes = await bridge.run(read_modes, self._context.root, paths)
         if modes is None:
             return batch, None
         gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it is gone"))
