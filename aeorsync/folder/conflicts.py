@@ -39,7 +39,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import content_of, read_modes
+from aeorsync.folder.disk.file_content import read_hash_or_target, read_modes
 from aeorsync.folder.disk.root import ParentGoneError
 from aeorsync.folder.download.large_files import fetch_file
 from aeorsync.folder.download.local_writer import LocalWriter
@@ -176,7 +176,7 @@ def _adopt_if_copy(
             ):
                 continue
             with suppress(AeorError), context.root.open_parent(copy) as (held, _):
-                if content_of(held, name, fingerprint.kind) == loser.content:
+                if read_hash_or_target(held, name, fingerprint.kind) == loser.content:
                     context.ledger.add_copy(copy, loser.to_conflict_copy(path, fingerprint))
                     return True
     return False
@@ -261,7 +261,7 @@ class _ConflictCopyUpdater:
                     continue
                 if ledger.synced_state(path) is not None and ledger.pending_at(path) != b"":
                     continue  # the server has an ordinary file with this name
-                if content_of(folder, name, fingerprint.kind) == loser.content:
+                if read_hash_or_target(folder, name, fingerprint.kind) == loser.content:
                     ledger.add_copy(path, loser.to_conflict_copy(self._path, fingerprint))
                     ledger.forget([path])
                     return path
@@ -358,7 +358,7 @@ class _ConflictCopyUpdater:
         if fingerprint == copy.fingerprint:
             if self._context.root.has_reliable_timestamps:
                 return
-            if content_of(folder, local.name(path), fingerprint.kind) == copy.content:
+            if read_hash_or_target(folder, local.name(path), fingerprint.kind) == copy.content:
                 return
             # Reset the ctime, so that the next scan sees a change and reads the file.
             self._context.ledger.add_copy(

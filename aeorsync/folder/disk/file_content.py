@@ -239,7 +239,7 @@ def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
     return seen, found
 
 
-def content_of(folder: Directory, name: str, kind: Kind) -> bytes:
+def read_hash_or_target(folder: Directory, name: str, kind: Kind) -> bytes:
     """Return the hash of a file as it is now, or the target of a symlink."""
     if kind is Kind.SYMLINK:
         return os.fsencode(folder.read_link(name))

@@ -398,7 +398,7 @@ class LocalWriter:
             or self._context.root.has_reliable_timestamps
         ):
             return
-        if file_content.content_of(folder, local.name(path), Kind.FILE) != content.hash:
+        if file_content.read_hash_or_target(folder, local.name(path), Kind.FILE) != content.hash:
             self._context.ledger.mark_racy([path])
             raise EntryChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 

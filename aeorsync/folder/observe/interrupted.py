@@ -35,7 +35,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.file_content import content_of, read_files
+from aeorsync.folder.disk.file_content import read_hash_or_target, read_files
 from aeorsync.folder.disk.names import is_misnamed
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -171,7 +171,7 @@ def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fi
             if fingerprint.kind is Kind.SYMLINK:
                 return (
                     fingerprint
-                    if content_of(folder, name, fingerprint.kind) == state.content
+                    if read_hash_or_target(folder, name, fingerprint.kind) == state.content
                     else None
                 )
             wanted = state.size, state.mtime_ns, state.executable
