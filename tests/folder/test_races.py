@@ -214,7 +214,7 @@ def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: Wor
     world.make("file")
     world.agree(world.scan())
     world.make("file")  # only its content can tell whether it has changed, so the scan reads it
-    read = file_content.read
+    read = file_content.read_content
 
     def grow(*given: Any) -> Content:
         found = read(*given)
@@ -222,7 +222,7 @@ def test_a_file_that_grows_while_it_is_read_is_left_for_the_next_scan(world: Wor
             more.write("more")
         return found
 
-    with patch.object(file_content, "read", grow):
+    with patch.object(file_content, "read_content", grow):
         assert world.scan() == {}
     assert [one.path for one in world.troubles] == ["file"]
     assert list(world.scan()) == ["file"]

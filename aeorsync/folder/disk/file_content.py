@@ -72,7 +72,7 @@ def read_files(
                     else:
                         require_unchanged(handle, fingerprint)  # else a long file is read in vain
                         data, hashed_chunks = b"", []
-                        content = read(handle, root.chunking, fingerprint.size)
+                        content = read_content(handle, root.chunking, fingerprint.size)
                     # Any write since the scan would have changed the fingerprint.
                     found.modes[path] = require_unchanged(handle, fingerprint)
             except AeorError as error:
@@ -89,7 +89,7 @@ def read_files(
 def hash_edited_file(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     """Read a file of any size, of which the server has another version; see `require_content`."""
     with root.open_parent(source.path) as (folder, name), folder.open_for_hashing(name) as handle:
-        found = read(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)
+        found = read_content(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)
         require_content(handle, source.fingerprint, found, may_grow=may_grow)
     return found
 
@@ -232,7 +232,7 @@ def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
     """Return a file's fingerprint and content. Raise `StaleError` if it changes."""
     with folder.open_for_hashing(name) as handle:
         seen = Fingerprint.of(os.fstat(handle))
-        found = seen and read(handle, folder.settings.chunking, seen.size)
+        found = seen and read_content(handle, folder.settings.chunking, seen.size)
         if seen is None or found is None or found.size != seen.size:
             raise StaleError(_CHANGED_MESSAGE)
         require_unchanged(handle, seen)
@@ -254,7 +254,7 @@ def _hash_file(handle: int, max_bytes: int | None = None) -> bytes:
     return whole.digest()
 
 
-def read(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = None) -> Content:
+def read_content(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = None) -> Content:
     """Return the content of an open file, or of its first ``max_bytes`` bytes.
 
     ``hint`` is its probable size.
