@@ -249,7 +249,7 @@ def read_hash_or_target(folder: Directory, name: str, kind: Kind) -> bytes:
 
 def _hash_file(handle: int, max_bytes: int | None = None) -> bytes:
     whole = hasher()
-    for piece in _pieces(handle, max_bytes):
+    for piece in _read_blocks(handle, max_bytes):
         whole.update(piece)
     return whole.digest()
 
@@ -289,7 +289,7 @@ class FileChunker:
     def chunks(self) -> Iterator[HashedChunk]:
         """Yield the chunks; their bytes are never overwritten."""
         chunker = Chunker(self._chunking)
-        for piece in _pieces(self._handle, self._max_bytes):
+        for piece in _read_blocks(self._handle, self._max_bytes):
             self.size += len(piece)
             views = list(chunker.feed(piece))
             named = self._wait_for_hashed_chunks()
@@ -347,7 +347,7 @@ def _make_chunk(part: bytes | memoryview, chunking: Chunking) -> HashedChunk:
     return chunk_id(chunk), len(part), chunk
 
 
-def _pieces(handle: int, max_bytes: int | None) -> Iterator[bytes]:
+def _read_blocks(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     """Yield the file, piece by piece, unless the caller is cancelled."""
     at = 0
     while data := os.pread(
