@@ -186,7 +186,7 @@ def test_a_backup_with_another_folder_id_copied_over_a_watched_folder_stops_the_
 ) -> None:
     backup = tmp_path / "backup"
     backup.mkdir()
-    os.setxattr(backup, identity.ATTRIBUTE, b"0" * 32)
+    os.setxattr(backup, identity.ID_ATTRIBUTE, b"0" * 32)
     laptop.start()
     uploads(node, laptop, "one")
     subprocess.run(["/bin/cp", "-a", f"{backup}/.", laptop.root], check=True)

@@ -40,7 +40,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk import mounts, rename
 
-ATTRIBUTE: Final = "user.aeorsync.folder"
+ID_ATTRIBUTE: Final = "user.aeorsync.folder"
 FILE: Final = temp_names.ID_FILE
 _TEXT: Final = (
     "{}\naeorsync knows this folder by this file. It is not synced; please leave it here.\n"
@@ -94,7 +94,7 @@ class RootId(msgspec.Struct, frozen=True):
 
 def read(folder: int) -> str:
     """Return the id in an open folder; empty for none."""
-    text = read_attribute(folder, ATTRIBUTE) or read_file(folder, FILE, _SIZE)
+    text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, FILE, _SIZE)
     return text if len(text) == _SIZE and _HEX.issuperset(text) else ""
 
 
@@ -169,7 +169,7 @@ def assign_id(top: Directory, folder_id: str) -> str:
     """
     folder_id = folder_id or randomness.token_hex(_SIZE // 2)
     with suppress(OSError):
-        if not write_attribute(top, ATTRIBUTE, folder_id):
+        if not write_attribute(top, ID_ATTRIBUTE, folder_id):
             # If another machine was quicker, its file stays.
             write_file(top, FILE, _TEXT.format(folder_id), rename.rename_new)
         top.sync()

@@ -69,17 +69,17 @@ def test_a_removed_id_is_restored_if_the_inode_identifies_the_folder(
     ledger: Ledger, folder: Path
 ) -> None:
     first = sync(ledger, folder)
-    os.removexattr(folder, identity.ATTRIBUTE)
+    os.removexattr(folder, identity.ID_ATTRIBUTE)
     assert sync(ledger, folder) == first
-    assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.folder_id
+    assert os.getxattr(folder, identity.ID_ATTRIBUTE).decode() == first.folder_id
 
 
 def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder: Path) -> None:
     with SafeRoot(folder, "0123abcd") as root:
         root.ensure_id()
-        os.removexattr(folder, identity.ATTRIBUTE)
+        os.removexattr(folder, identity.ID_ATTRIBUTE)
         root.check()
-        os.setxattr(folder, identity.ATTRIBUTE, b"0" * 32)
+        os.setxattr(folder, identity.ID_ATTRIBUTE, b"0" * 32)
         with pytest.raises(RootGoneError, match=r"not the folder it was.*sync forget"):
             root.check()
 
@@ -110,7 +110,7 @@ def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
     first = sync(ledger, folder)
     folder.rename(folder.with_name("original"))
     shutil.copytree(folder.with_name("original"), folder)
-    assert os.getxattr(folder, identity.ATTRIBUTE).decode() == first.folder_id
+    assert os.getxattr(folder, identity.ID_ATTRIBUTE).decode() == first.folder_id
     with pytest.raises(RootGoneError, match=r"not the folder it was.*backup"):
         sync(ledger, folder)
 
