@@ -4,7 +4,7 @@
     -----                          ---------
     file systems of Linux          an extended attribute of the folder
     all others (exFAT, NTFS, NFS,  a small file in it, so that every driver and every machine
-    SMB, FUSE)                     finds it: `FILE`, which is never synced
+    SMB, FUSE)                     finds it: `ID_FILE`, which is never synced
     a disk that takes neither      nowhere
 
 The ledger notes the id, the folder's inode and the id of the file system. Many disks change the
@@ -41,7 +41,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.disk import mounts, rename
 
 ID_ATTRIBUTE: Final = "user.aeorsync.folder"
-FILE: Final = temp_names.ID_FILE
+ID_FILE: Final = temp_names.ID_FILE
 _TEXT: Final = (
     "{}\naeorsync knows this folder by this file. It is not synced; please leave it here.\n"
 )
@@ -94,7 +94,7 @@ class RootId(msgspec.Struct, frozen=True):
 
 def read(folder: int) -> str:
     """Return the id in an open folder; empty for none."""
-    text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, FILE, _SIZE)
+    text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, ID_FILE, _SIZE)
     return text if len(text) == _SIZE and _HEX.issuperset(text) else ""
 
 
@@ -108,7 +108,7 @@ def is_replaced(folder: int, folder_id: str) -> bool:
     if found or not folder_id:
         return found != folder_id
     try:
-        os.stat(FILE, dir_fd=folder, follow_symlinks=False)
+        os.stat(ID_FILE, dir_fd=folder, follow_symlinks=False)
     except OSError as error:
         return isinstance(error, FileNotFoundError) and not mounts.is_linux(mounts.kind(folder))
     return False
@@ -171,7 +171,7 @@ def assign_id(top: Directory, folder_id: str) -> str:
     with suppress(OSError):
         if not write_attribute(top, ID_ATTRIBUTE, folder_id):
             # If another machine was quicker, its file stays.
-            write_file(top, FILE, _TEXT.format(folder_id), rename.rename_new)
+            write_file(top, ID_FILE, _TEXT.format(folder_id), rename.rename_new)
         top.sync()
     return read(top.handle)
 

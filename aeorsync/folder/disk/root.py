@@ -134,7 +134,7 @@ class SafeRoot:
     def has_modes(self) -> bool:
         """Whether the disk keeps permissions; others show every file as executable."""
         with self.folder() as top:
-            found = top.fingerprint(identity.FILE)
+            found = top.fingerprint(identity.ID_FILE)
             if found and found.kind is Kind.FILE and (found.executable or _supports_chmod(top)):
                 return not found.executable  # this file was created without that bit
         return not mounts.is_plain(mounts.kind(self._handle))

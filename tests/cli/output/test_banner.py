@@ -65,7 +65,7 @@ def test_output_to_a_file_in_a_synced_folder_has_only_the_path_of_the_root_key(
 ) -> None:
     (tmp_path / "docs/sub").mkdir(parents=True)
     if is_synced:
-        (tmp_path / "docs" / identity.FILE).write_text("0" * 32)
+        (tmp_path / "docs" / identity.ID_FILE).write_text("0" * 32)
     facts = {"version": "1", "data": tmp_path, "node_id": 1, "root_key": KEY, "joined": None}
     ready = ReadyInfo(url="http://a:1", host="127.0.0.1", shares_keys=True, is_open=False, **facts)
     before = os.dup(1)

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.identity import FILE, RootId
+from aeorsync.folder.disk.identity import ID_FILE, RootId
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.runtime.disk import mounts
@@ -57,10 +57,10 @@ def test_a_usb_stick_is_recognized_by_its_id_although_its_inodes_change(
     first = sync(ledger, folder)
     replug(ledger)
     assert sync(ledger, folder) == first
-    (folder / FILE).write_text("0" * 32)  # another stick at the same mount point
+    (folder / ID_FILE).write_text("0" * 32)  # another stick at the same mount point
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
-    (folder / FILE).unlink()
+    (folder / ID_FILE).unlink()
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
 
@@ -90,10 +90,10 @@ def test_an_open_stick_is_refused_once_its_id_file_is_replaced_or_deleted(folder
         root.ensure_id()
         with patch.object(os, "open", side_effect=OSError(errno.EMFILE, "too many open files")):
             root.check()
-        (folder / FILE).write_text("0" * 32)
+        (folder / ID_FILE).write_text("0" * 32)
         with pytest.raises(RootGoneError, match="not the folder it was"):
             root.check()
-        (folder / FILE).unlink()
+        (folder / ID_FILE).unlink()
         with pytest.raises(RootGoneError, match="not the folder it was"):
             root.check()
 
@@ -118,9 +118,9 @@ def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
 @pytest.mark.usefixtures("stick")
 def test_the_id_file_is_not_synced(world: World) -> None:
     world.root.ensure_id()
-    assert (world.path / FILE).exists()
+    assert (world.path / ID_FILE).exists()
     (world.path / "sub").mkdir()
-    shutil.copy(world.path / FILE, world.path / "sub")
+    shutil.copy(world.path / ID_FILE, world.path / "sub")
     scan = world.look()
     assert [found.path for found in scan.all()] == ["sub"]
     assert scan.temps == []
