@@ -42,7 +42,7 @@ from aeorsync.runtime.disk import mounts, rename
 
 ID_ATTRIBUTE: Final = "user.aeorsync.folder"
 ID_FILE: Final = temp_names.ID_FILE
-_TEXT: Final = (
+_ID_FILE_TEMPLATE: Final = (
     "{}\naeorsync knows this folder by this file. It is not synced; please leave it here.\n"
 )
 _OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
@@ -171,7 +171,7 @@ def assign_id(top: Directory, folder_id: str) -> str:
     with suppress(OSError):
         if not write_attribute(top, ID_ATTRIBUTE, folder_id):
             # If another machine was quicker, its file stays.
-            write_file(top, ID_FILE, _TEXT.format(folder_id), rename.rename_new)
+            write_file(top, ID_FILE, _ID_FILE_TEMPLATE.format(folder_id), rename.rename_new)
         top.sync()
     return read(top.handle)
 
