@@ -45,7 +45,7 @@ ID_FILE: Final = temp_names.ID_FILE
 _ID_FILE_TEMPLATE: Final = (
     "{}\naeorsync knows this folder by this file. It is not synced; please leave it here.\n"
 )
-_OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _SIZE: Final = 32
 _HEX: Final = frozenset("0123456789abcdef")
 
@@ -139,14 +139,14 @@ def is_there(ledger: Path, path: Path) -> bool:
     """Whether a ledger's folder is currently at the given path."""
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
-        with FileDescriptor(os.open(path, _OPEN)) as handle:
+        with FileDescriptor(os.open(path, _OPEN_DIRECTORY_FLAGS)) as handle:
             return wanted is not None and wanted.matches_folder(handle, RootId.from_descriptor(handle))
     return False
 
 
 def _root_id_at(path: Path) -> RootId | None:
     """Return the identity of the folder at a path; None when there is none."""
-    with suppress(OSError), FileDescriptor(os.open(path, _OPEN)) as handle:
+    with suppress(OSError), FileDescriptor(os.open(path, _OPEN_DIRECTORY_FLAGS)) as handle:
         return RootId.from_descriptor(handle)
     return None
 
