@@ -46,7 +46,7 @@ _ID_FILE_TEMPLATE: Final = (
     "{}\naeorsync knows this folder by this file. It is not synced; please leave it here.\n"
 )
 _OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-_SIZE: Final = 32
+_ID_LENGTH: Final = 32
 _HEX: Final = frozenset("0123456789abcdef")
 
 
@@ -94,8 +94,8 @@ class RootId(msgspec.Struct, frozen=True):
 
 def read(folder: int) -> str:
     """Return the id in an open folder; empty for none."""
-    text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, ID_FILE, _SIZE)
-    return text if len(text) == _SIZE and _HEX.issuperset(text) else ""
+    text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, ID_FILE, _ID_LENGTH)
+    return text if len(text) == _ID_LENGTH and _HEX.issuperset(text) else ""
 
 
 def is_replaced(folder: int, folder_id: str) -> bool:
@@ -167,7 +167,7 @@ def assign_id(top: Directory, folder_id: str) -> str:
     Returns:
         The ID that the folder has now, or an empty string if the disk cannot store one.
     """
-    folder_id = folder_id or randomness.token_hex(_SIZE // 2)
+    folder_id = folder_id or randomness.token_hex(_ID_LENGTH // 2)
     with suppress(OSError):
         if not write_attribute(top, ID_ATTRIBUTE, folder_id):
             # If another machine was quicker, its file stays.
