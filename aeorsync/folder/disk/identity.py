@@ -47,7 +47,7 @@ _ID_FILE_TEMPLATE: Final = (
 )
 _OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _ID_LENGTH: Final = 32
-_HEX: Final = frozenset("0123456789abcdef")
+_HEX_DIGITS: Final = frozenset("0123456789abcdef")
 
 
 class RootId(msgspec.Struct, frozen=True):
@@ -95,7 +95,7 @@ class RootId(msgspec.Struct, frozen=True):
 def read(folder: int) -> str:
     """Return the id in an open folder; empty for none."""
     text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, ID_FILE, _ID_LENGTH)
-    return text if len(text) == _ID_LENGTH and _HEX.issuperset(text) else ""
+    return text if len(text) == _ID_LENGTH and _HEX_DIGITS.issuperset(text) else ""
 
 
 def is_replaced(folder: int, folder_id: str) -> bool:
