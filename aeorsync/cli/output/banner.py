@@ -93,7 +93,7 @@ def _is_synced() -> bool:
         with suppress(OSError):
             handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             try:
-                if identity.read(handle):
+                if identity.read_folder_id(handle):
                     return True
             finally:
                 os.close(handle)

@@ -71,7 +71,7 @@ class RootId(msgspec.Struct, frozen=True):
     @classmethod
     def from_descriptor(cls, folder: int) -> "RootId":
         """Return the identity of an open folder."""
-        return cls(os.fstat(folder).st_ino, os.fstatvfs(folder).f_fsid, read(folder))
+        return cls(os.fstat(folder).st_ino, os.fstatvfs(folder).f_fsid, read_folder_id(folder))
 
     def __str__(self) -> str:
         return f"{self.inode}:{self.system}"
@@ -92,7 +92,7 @@ class RootId(msgspec.Struct, frozen=True):
         )
 
 
-def read(folder: int) -> str:
+def read_folder_id(folder: int) -> str:
     """Return the id in an open folder; empty for none."""
     text = read_attribute(folder, ID_ATTRIBUTE) or read_file(folder, ID_FILE, _ID_LENGTH)
     return text if len(text) == _ID_LENGTH and _HEX_DIGITS.issuperset(text) else ""
@@ -104,7 +104,7 @@ def is_replaced(folder: int, folder_id: str) -> bool:
     See the table in the module docstring. An ID that is temporarily unreadable, for example
     because too many files are open, proves nothing.
     """
-    found = read(folder) if folder_id else ""
+    found = read_folder_id(folder) if folder_id else ""
     if found or not folder_id:
         return found != folder_id
     try:
@@ -173,7 +173,7 @@ def assign_id(top: Directory, folder_id: str) -> str:
             # If another machine was quicker, its file stays.
             write_file(top, ID_FILE, _ID_FILE_TEMPLATE.format(folder_id), rename.rename_new)
         top.sync()
-    return read(top.handle)
+    return read_folder_id(top.handle)
 
 
 def read_attribute(folder: int, name: str) -> str:

@@ -169,7 +169,7 @@ class SafeRoot:
                 before = "" if self._previous_id is None else self._previous_id.folder_id
                 with self.folder() as top:
                     # Another client of this folder may have given it an id since it was opened.
-                    mark = "" if before else identity.read(top.handle)
+                    mark = "" if before else identity.read_folder_id(top.handle)
                     self.id = replace(self.id, folder_id=mark or identity.assign_id(top, before))
         return self.id
 

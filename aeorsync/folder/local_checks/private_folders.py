@@ -97,7 +97,7 @@ class PrivateFolders:
             with suppress(OSError), FileDescriptor(os.open(directory, _OPEN)) as handle:
                 return self._is_recorded(handle)
             return False
-        folder_id = identity.read(directory)
+        folder_id = identity.read_folder_id(directory)
         return any(
             one.folder_id == folder_id if one.folder_id else _is_at(directory, one.local)
             for one in self._recorded.values()
