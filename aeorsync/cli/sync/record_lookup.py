@@ -57,6 +57,6 @@ def _under_other_names(
         if note.path == folder.remote.path
         and note.local != str(folder.local)
         and place.ledger.exists()
-        and identity.is_under_another_name(place.ledger, Path(note.local), folder.local)
+        and identity.is_same_folder_at_new_path(place.ledger, Path(note.local), folder.local)
     ]
     return [*found, *known]

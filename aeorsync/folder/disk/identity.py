@@ -120,7 +120,7 @@ def stored_id(ledger: Ledger) -> RootId | None:
     return None if text is None else RootId.parse(text, ledger.journal.folder_id or "")
 
 
-def is_under_another_name(ledger: Path, before: Path, now: Path) -> bool:
+def is_same_folder_at_new_path(ledger: Path, before: Path, now: Path) -> bool:
     """Whether the folder ``now`` is the one that a ledger knows by the path ``before``.
 
     That is the case if the folder was renamed or moved, or if a symlink or bind mount leads to it.
