@@ -123,7 +123,7 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
     with suppress(AeorError), Ledger(record.ledger) as ledger:
         if identity.stored_id(ledger) is None:  # the only sync so far failed before it began
             return False
-    return not identity.is_there(record.ledger, local)
+    return not identity.is_ledger_folder_at(record.ledger, local)
 
 
 def _preview(where: ServerPath, path: str) -> JsonResponse | None:

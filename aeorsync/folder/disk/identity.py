@@ -135,7 +135,7 @@ def is_same_folder_at_new_path(ledger: Path, before: Path, now: Path) -> bool:
     return False
 
 
-def is_there(ledger: Path, path: Path) -> bool:
+def is_ledger_folder_at(ledger: Path, path: Path) -> bool:
     """Whether a ledger's folder is currently at the given path."""
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
