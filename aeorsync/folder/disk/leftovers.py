@@ -29,7 +29,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import Fingerprint
 from aeorsync.runtime.clock import WallClock
 
-_FOREIGN_NS: Final = 7 * 24 * 3600 * 1_000_000_000
+_FOREIGN_TEMP_MAX_AGE_NS: Final = 7 * 24 * 3600 * 1_000_000_000
 _NAMELESS: Final = "left by aeorsync"
 
 
@@ -52,7 +52,7 @@ def clean_temp_files(
         with suppress(ParentGoneError), root.open_parent(path) as (folder, name):
             if temp.tag != root.tag:
                 seen = folder.stat(name)
-                if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_NS:
+                if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_TEMP_MAX_AGE_NS:
                     continue
             if problem := _clean_up(folder, ledger, name, temp):
                 problems.append(problem)
