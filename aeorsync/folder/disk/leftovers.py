@@ -30,7 +30,7 @@ from aeorsync.folder.model.local import Fingerprint
 from aeorsync.runtime.clock import WallClock
 
 _FOREIGN_TEMP_MAX_AGE_NS: Final = 7 * 24 * 3600 * 1_000_000_000
-_NAMELESS: Final = "left by aeorsync"
+_FALLBACK_NAME: Final = "left by aeorsync"
 
 
 def clean_temp_files(
@@ -85,7 +85,7 @@ def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> P
             os.unlink(name, dir_fd=folder.handle)
         return None
     was = next((row for row in ledger.rows(folder.path) if row[5] == seen.inode), None)
-    wanted = _NAMELESS if was is None else was[0]
+    wanted = _FALLBACK_NAME if was is None else was[0]
     if was is not None and _is_redundant(folder, ledger, wanted, seen):
         os.unlink(name, dir_fd=folder.handle)
         return None
