@@ -54,7 +54,7 @@ def clean_temp_files(
                 seen = folder.stat(name)
                 if seen is None or seen.st_ctime_ns >= clock.now_ns() - _FOREIGN_TEMP_MAX_AGE_NS:
                     continue
-            if problem := _clean_up(folder, ledger, name, temp):
+            if problem := _delete_or_restore(folder, ledger, name, temp):
                 problems.append(problem)
     return problems
 
@@ -76,7 +76,7 @@ def delete_obsolete_partials(
         ledger.end_part(part.path)
 
 
-def _clean_up(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> Problem | None:
+def _delete_or_restore(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> Problem | None:
     seen = folder.fingerprint(name)
     if seen is None:
         return None
