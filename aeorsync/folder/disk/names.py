@@ -33,7 +33,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk.open_files import entries
 
-_CUT: Final = ". "
+_STRIPPED_TRAILING_CHARS: Final = ". "
 _ENCODINGS: Final = (
     *("ascii", "koi8-r", "koi8-u", "mac-roman"),
     *("shift-jis", "euc-jp", "euc-kr", "gb18030", "big5"),
@@ -106,7 +106,7 @@ def require_utf8() -> None:
 
 def spelling_variants(name: str) -> set[str]:
     """Return other spellings that some file systems treat as the same name."""
-    spellings = {name.swapcase(), name.lower(), name.upper(), name.rstrip(_CUT)}
+    spellings = {name.swapcase(), name.lower(), name.upper(), name.rstrip(_STRIPPED_TRAILING_CHARS)}
     spellings |= {unicodedata.normalize(form, name) for form in ("NFC", "NFD")}
     return {one for one in spellings if 0 < len(one.encode()) <= MAX_NAME} - {name}
 
@@ -175,7 +175,7 @@ def oddly_spelled(folder: int) -> frozenset[str]:
 
 def require_not_truncated(folder: int, name: str) -> None:
     """Raise `OSError` if the disk has cut off the end of a name that was just given."""
-    if name[-1] in _CUT and is_misnamed(folder, name):
+    if name[-1] in _STRIPPED_TRAILING_CHARS and is_misnamed(folder, name):
         raise invalid_name_error(name)
 
 
@@ -186,7 +186,7 @@ def invalid_name_error(name: str) -> OSError:
 
 def fold(name: str) -> str:
     """Return the form of a name that ignores case, Unicode form and trailing dots."""
-    return _to_nfc(name).casefold().rstrip(_CUT)
+    return _to_nfc(name).casefold().rstrip(_STRIPPED_TRAILING_CHARS)
 
 
 def _to_nfc(name: str) -> str:
