@@ -44,7 +44,7 @@ _ENCODINGS: Final = (
 """The encodings with which Linux can mount FAT, NTFS and SMB disks, and legacy ones."""
 
 
-def is_text(name: str) -> bool:
+def is_utf8(name: str) -> bool:
     """Whether a name is UTF-8; if not, it has lone surrogates in it."""
     try:
         name.encode()
@@ -66,13 +66,13 @@ def path_error(path: str) -> str | None:
     except NotFoundError:
         return "The name is reserved for the server's own records."
     except BadRequestError as error:
-        return error.message if is_text(path) else "The name is not UTF-8."
+        return error.message if is_utf8(path) else "The name is not UTF-8."
     return None
 
 
 def link_target_error(target: str) -> str | None:
     """Return why a symlink target is invalid, or None if it is valid."""
-    if not is_text(target):
+    if not is_utf8(target):
         return "The target of the link is not UTF-8."
     if not 0 < len(target.encode()) <= MAX_TARGET:
         return f"The target of the link is empty, or longer than {MAX_TARGET} bytes."
@@ -170,7 +170,7 @@ def in_encodings(name: str) -> set[str]:
 def oddly_spelled(folder: int) -> frozenset[str]:
     """Return the names in a directory that may be in an encoding other than UTF-8."""
     names = [entry.name for entry in entries(folder)]
-    return frozenset(name for name in names if "?" in name or not is_text(name))
+    return frozenset(name for name in names if "?" in name or not is_utf8(name))
 
 
 def require_not_truncated(folder: int, name: str) -> None:

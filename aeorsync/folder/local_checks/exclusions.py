@@ -84,7 +84,7 @@ def refresh(
     journal = ledger.journal
     known = journal.exclusions.all()
     # The ledger cannot store other names, and the scan skips them anyway.
-    found = dict.fromkeys(filter(names.is_text, root.mount_points()), DISK)
+    found = dict.fromkeys(filter(names.is_utf8, root.mount_points()), DISK)
     if not journal.knows_exclusions:
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []

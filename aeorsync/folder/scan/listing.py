@@ -16,7 +16,7 @@ import msgspec
 
 from aeorsync.core.hashing import hasher
 from aeorsync.folder.disk import names, temp_names
-from aeorsync.folder.disk.names import is_text
+from aeorsync.folder.disk.names import is_utf8
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.disk.open_files import entries
 
@@ -133,16 +133,16 @@ def _stat_or_gone(handle: int, name: str) -> StatFields:
 def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
     """Give entries the names that they were given, where the disk lists others."""
     listed = [name for name in (*found.folders, *found.others) if not name.isascii()]
-    given = names.as_given(handle, filter(is_text, listed), known) if listed else {}
+    given = names.as_given(handle, filter(is_utf8, listed), known) if listed else {}
     for some in (found.folders, found.others) if given else ():
         some[:] = [given.get(name, name) for name in some]
 
 
 def _separate_broken(found: Listing, some: list[str]) -> None:
     """Move names that are not UTF-8 to ``broken``: no database and no server can hold them."""
-    if not is_text("/".join(some)):
-        found.broken += [name for name in some if not is_text(name)]
-        some[:] = [name for name in some if is_text(name)]
+    if not is_utf8("/".join(some)):
+        found.broken += [name for name in some if not is_utf8(name)]
+        some[:] = [name for name in some if is_utf8(name)]
 
 
 def _join_names(some: list[str]) -> bytes:

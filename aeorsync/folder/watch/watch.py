@@ -208,7 +208,7 @@ class InotifyFeed:
             yield from self._entry(local.join(folder, event.name), mask)
 
     def _entry(self, path: str, mask: Mask) -> Iterator[PathEvent]:
-        is_text = names.is_text(path)
+        is_text = names.is_utf8(path)
         if mask & Mask.MODIFY:
             # An ignored log is written to all day.
             if is_text and not self._skip(path, is_folder=False):
@@ -264,7 +264,7 @@ class InotifyFeed:
         if path:
             self._inside.setdefault(local.parent(path), set()).add(path)
         folders = [one.name for one in entries(handle) if one.is_dir(follow_symlinks=False)]
-        return [name for name in folders if names.is_text(name)]
+        return [name for name in folders if names.is_utf8(name)]
 
     def _drop(self, path: str) -> None:
         """Stop watching a folder and all below it."""
