@@ -570,7 +570,7 @@ class Directory:
 
     def require_exact_name(self, name: str, *, in_any_form: bool = False) -> None:
         """Raise `NameCollisionError` if the file system resolves a name to another entry."""
-        if names.is_misnamed(self.handle, name, in_any_form=in_any_form):
+        if names.is_listed_only_as_variant(self.handle, name, in_any_form=in_any_form):
             shown = local.printable(local.join(self.path, name))
             raise NameCollisionError(
                 f"{shown} cannot be written: this disk treats its name as that of another "

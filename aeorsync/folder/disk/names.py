@@ -111,7 +111,7 @@ def spelling_variants(name: str) -> set[str]:
     return {one for one in spellings if 0 < len(one.encode()) <= MAX_NAME} - {name}
 
 
-def is_misnamed(folder: int, name: str, *, in_any_form: bool = False) -> bool:
+def is_listed_only_as_variant(folder: int, name: str, *, in_any_form: bool = False) -> bool:
     """Whether the disk lists the entry of this name only under another spelling.
 
     With ``in_any_form`` another Unicode form is the same spelling.
@@ -175,7 +175,7 @@ def oddly_spelled(folder: int) -> frozenset[str]:
 
 def require_not_truncated(folder: int, name: str) -> None:
     """Raise `OSError` if the disk has cut off the end of a name that was just given."""
-    if name[-1] in _STRIPPED_TRAILING_CHARS and is_misnamed(folder, name):
+    if name[-1] in _STRIPPED_TRAILING_CHARS and is_listed_only_as_variant(folder, name):
         raise invalid_name_error(name)
 
 

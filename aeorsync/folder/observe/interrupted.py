@@ -36,7 +36,7 @@ from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.file_content import read_hash_or_target, read_files
-from aeorsync.folder.disk.names import is_misnamed
+from aeorsync.folder.disk.names import is_listed_only_as_variant
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -166,7 +166,7 @@ def _downloaded_fingerprint(root: SafeRoot, path: str, state: RemoteState) -> Fi
         if (
             fingerprint is not None
             and fingerprint.kind == state.kind
-            and not is_misnamed(folder.handle, name)
+            and not is_listed_only_as_variant(folder.handle, name)
         ):
             if fingerprint.kind is Kind.SYMLINK:
                 return (
