@@ -127,7 +127,7 @@ def is_listed_only_as_variant(folder: int, name: str, *, in_any_form: bool = Fal
     return bool(listed) and name not in listed
 
 
-def is_respelled(folder: int, name: str) -> bool:
+def resolves_to_variant(folder: int, name: str) -> bool:
     """Whether a name resolves to an entry that is listed under another spelling."""
     if not any(_is_there(folder, one) for one in spelling_variants(name)):
         return False
@@ -138,7 +138,7 @@ def is_respelled(folder: int, name: str) -> bool:
 
 def respell(folder: int, name: str, wanted: str) -> bool:
     """Rename a directory if the disk treats both names as one. Return whether it did."""
-    if not _is_there(folder, wanted) or not is_respelled(folder, wanted):
+    if not _is_there(folder, wanted) or not resolves_to_variant(folder, wanted):
         return False
     os.rename(name, wanted, src_dir_fd=folder, dst_dir_fd=folder)
     return True

@@ -555,7 +555,7 @@ class DirectoryComparison:
         try:
             if self._folder.stat(name) is None:
                 return True
-            if names.is_respelled(self._folder.handle, name):
+            if names.resolves_to_variant(self._folder.handle, name):
                 return True  # ``Docs`` became ``docs`` on a case-insensitive disk
         except OSError as error:
             self._report_os_error(name, error)
