@@ -136,7 +136,7 @@ def resolves_to_variant(folder: int, name: str) -> bool:
     return name not in listed and any(_stat_summary(folder, one) == requested for one in listed)
 
 
-def respell(folder: int, name: str, wanted: str) -> bool:
+def rename_to_variant(folder: int, name: str, wanted: str) -> bool:
     """Rename a directory if the disk treats both names as one. Return whether it did."""
     if not _is_there(folder, wanted) or not resolves_to_variant(folder, wanted):
         return False

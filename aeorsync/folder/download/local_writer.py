@@ -567,7 +567,7 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
         if old is None or not is_new or local.parent(old) != local.parent(new):
             continue
         with suppress(ParentGoneError), context.root.open_parent(new) as (folder, name):
-            if names.respell(folder.handle, local.name(old), name):
+            if names.rename_to_variant(folder.handle, local.name(old), name):
                 folder.sync()
                 _move_records(context.ledger, old, new)
                 done = True
