@@ -12,7 +12,7 @@ names as one, or list a different name than they were given:
 
 A name that would resolve to another entry is refused and reported. HFS+ also lists é in decomposed
 form when it was given as one character. That is the same name, so it is read as it was given, or
-in composed form if this client did not create it (`as_given`).
+in composed form if this client did not create it (`original_spellings`).
 
 A disk mounted with a different encoding, and programs such as ``convmv`` and old archivers, write
 non-ASCII characters as other bytes or as question marks (`in_encodings`).
@@ -144,7 +144,7 @@ def rename_to_variant(folder: int, name: str, wanted: str) -> bool:
     return True
 
 
-def as_given(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[str, str]:
+def original_spellings(folder: int, listed: Iterable[str], known: Iterable[str]) -> dict[str, str]:
     """Return the original names of entries that the disk lists in another Unicode form.
 
     ``listed`` are the names as the disk lists them. ``known`` are the original names.

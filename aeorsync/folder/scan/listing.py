@@ -133,7 +133,7 @@ def _stat_or_gone(handle: int, name: str) -> StatFields:
 def _name_as_given(found: Listing, handle: int, known: Collection[str]) -> None:
     """Give entries the names that they were given, where the disk lists others."""
     listed = [name for name in (*found.folders, *found.others) if not name.isascii()]
-    given = names.as_given(handle, filter(is_utf8, listed), known) if listed else {}
+    given = names.original_spellings(handle, filter(is_utf8, listed), known) if listed else {}
     for some in (found.folders, found.others) if given else ():
         some[:] = [given.get(name, name) for name in some]
 
