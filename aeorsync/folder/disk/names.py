@@ -15,7 +15,7 @@ form when it was given as one character. That is the same name, so it is read as
 in composed form if this client did not create it (`original_spellings`).
 
 A disk mounted with a different encoding, and programs such as ``convmv`` and old archivers, write
-non-ASCII characters as other bytes or as question marks (`in_encodings`).
+non-ASCII characters as other bytes or as question marks (`legacy_encoded_spellings`).
 """
 
 import errno
@@ -161,7 +161,7 @@ def original_spellings(folder: int, listed: Iterable[str], known: Iterable[str])
     return given
 
 
-def in_encodings(name: str) -> set[str]:
+def legacy_encoded_spellings(name: str) -> set[str]:
     """Return the spellings of a name in encodings other than UTF-8, as Python reads them."""
     composed = _to_nfc(name)
     return {os.fsdecode(composed.encode(one, "replace")) for one in _ENCODINGS} - {name}

@@ -85,7 +85,7 @@ class Placeholders:
             with suppress(AeorError), self._root.folder(folder) as opened, disk_errors(folder):
                 self._odd[folder] = names.oddly_spelled(opened.handle)
         odd = self._odd[folder]
-        return bool(odd) and not odd.isdisjoint(names.in_encodings(local.name(path)))
+        return bool(odd) and not odd.isdisjoint(names.legacy_encoded_spellings(local.name(path)))
 
 
 def filter_local_changes(
