@@ -167,7 +167,7 @@ def legacy_encoded_spellings(name: str) -> set[str]:
     return {os.fsdecode(composed.encode(one, "replace")) for one in _ENCODINGS} - {name}
 
 
-def oddly_spelled(folder: int) -> frozenset[str]:
+def list_misencoded_names(folder: int) -> frozenset[str]:
     """Return the names in a directory that may be in an encoding other than UTF-8."""
     names = [entry.name for entry in entries(folder)]
     return frozenset(name for name in names if "?" in name or not is_utf8(name))

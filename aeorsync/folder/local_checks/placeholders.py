@@ -83,7 +83,7 @@ class Placeholders:
         if folder not in self._odd:
             self._odd[folder] = frozenset()
             with suppress(AeorError), self._root.folder(folder) as opened, disk_errors(folder):
-                self._odd[folder] = names.oddly_spelled(opened.handle)
+                self._odd[folder] = names.list_misencoded_names(opened.handle)
         odd = self._odd[folder]
         return bool(odd) and not odd.isdisjoint(names.legacy_encoded_spellings(local.name(path)))
 
