@@ -120,8 +120,8 @@ def is_listed_only_as_variant(folder: int, name: str, *, in_any_form: bool = Fal
         _is_there(folder, one) for one in spelling_variants(name)
     ):
         return False
-    folded = fold(name)
-    listed = {entry.name for entry in entries(folder) if fold(entry.name) == folded}
+    folded = fold_name(name)
+    listed = {entry.name for entry in entries(folder) if fold_name(entry.name) == folded}
     if in_any_form and _to_nfc(name) in map(_to_nfc, listed):
         return False
     return bool(listed) and name not in listed
@@ -131,8 +131,8 @@ def resolves_to_variant(folder: int, name: str) -> bool:
     """Whether a name resolves to an entry that is listed under another spelling."""
     if not any(_is_there(folder, one) for one in spelling_variants(name)):
         return False
-    folded, requested = fold(name), _stat_summary(folder, name)
-    listed = [entry.name for entry in entries(folder) if fold(entry.name) == folded]
+    folded, requested = fold_name(name), _stat_summary(folder, name)
+    listed = [entry.name for entry in entries(folder) if fold_name(entry.name) == folded]
     return name not in listed and any(_stat_summary(folder, one) == requested for one in listed)
 
 
@@ -184,7 +184,7 @@ def invalid_name_error(name: str) -> OSError:
     return OSError(errno.EINVAL, os.strerror(errno.EINVAL), name)
 
 
-def fold(name: str) -> str:
+def fold_name(name: str) -> str:
     """Return the form of a name that ignores case, Unicode form and trailing dots."""
     return _to_nfc(name).casefold().rstrip(_STRIPPED_TRAILING_CHARS)
 

@@ -359,8 +359,8 @@ class _Pull:
 
 def _split_colliding(folders: list[Download]) -> tuple[list[Download], list[Download]]:
     """Split off the contents of directories whose names may collide on this disk."""
-    counts = Counter(names.fold(step.path) for step in folders)
-    colliding = {step.path for step in folders if counts[names.fold(step.path)] > 1}
+    counts = Counter(names.fold_name(step.path) for step in folders)
+    colliding = {step.path for step in folders if counts[names.fold_name(step.path)] > 1}
     parts: tuple[list[Download], list[Download]] = [], []
     for step in folders:
         parts[not colliding.isdisjoint(local.path_and_ancestors(local.parent(step.path)))].append(
