@@ -116,8 +116,8 @@ def is_listed_only_as_variant(folder: int, name: str, *, in_any_form: bool = Fal
 
     With ``in_any_form`` another Unicode form is the same spelling.
     """
-    if not _is_there(folder, name) or not any(
-        _is_there(folder, one) for one in spelling_variants(name)
+    if not _entry_exists(folder, name) or not any(
+        _entry_exists(folder, one) for one in spelling_variants(name)
     ):
         return False
     folded = fold_name(name)
@@ -129,7 +129,7 @@ def is_listed_only_as_variant(folder: int, name: str, *, in_any_form: bool = Fal
 
 def resolves_to_variant(folder: int, name: str) -> bool:
     """Whether a name resolves to an entry that is listed under another spelling."""
-    if not any(_is_there(folder, one) for one in spelling_variants(name)):
+    if not any(_entry_exists(folder, one) for one in spelling_variants(name)):
         return False
     folded, requested = fold_name(name), _stat_summary(folder, name)
     listed = [entry.name for entry in entries(folder) if fold_name(entry.name) == folded]
@@ -138,7 +138,7 @@ def resolves_to_variant(folder: int, name: str) -> bool:
 
 def rename_to_variant(folder: int, name: str, wanted: str) -> bool:
     """Rename a directory if the disk treats both names as one. Return whether it did."""
-    if not _is_there(folder, wanted) or not resolves_to_variant(folder, wanted):
+    if not _entry_exists(folder, wanted) or not resolves_to_variant(folder, wanted):
         return False
     os.rename(name, wanted, src_dir_fd=folder, dst_dir_fd=folder)
     return True
@@ -155,7 +155,7 @@ def original_spellings(folder: int, listed: Iterable[str], known: Iterable[str])
         composed = _to_nfc(name)
         for one in (forms.get(composed, name), composed):
             # A name that is there and is not listed stands for the same entry.
-            if one != name and one not in names and _is_there(folder, one):
+            if one != name and one not in names and _entry_exists(folder, one):
                 given[name] = one
                 break
     return given
@@ -198,7 +198,7 @@ def _stat_summary(folder: int, name: str) -> tuple[int, int, int]:
     return found.st_mode, found.st_size, found.st_mtime_ns
 
 
-def _is_there(folder: int, name: str) -> bool:
+def _entry_exists(folder: int, name: str) -> bool:
     try:
         os.stat(name, dir_fd=folder, follow_symlinks=False)
     except OSError:
