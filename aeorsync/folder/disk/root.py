@@ -48,7 +48,7 @@ from aeorsync.runtime.disk import beneath, durable, mounts
 from aeorsync.runtime.disk.birth import birth_ns
 
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
-_NAME: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
+_BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
 _MOVED: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
 _UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
@@ -321,7 +321,7 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
         if error.errno in _MOVED:
             text = f"{shown} changed meanwhile ({reason}); it will be checked again"
             raise ParentGoneError(text) from error
-        if error.errno in _NAME:
+        if error.errno in _BAD_NAME_ERRNOS:
             raise BadNameError(f"this disk cannot hold the name {shown} ({reason})") from error
         raise DiskError(f"the disk refused {shown}: {reason}; what was there is kept") from error
 
