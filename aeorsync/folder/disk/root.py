@@ -49,7 +49,7 @@ from aeorsync.runtime.disk.birth import birth_ns
 
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
-_MOVED: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
+_PARENT_GONE_ERRNOS: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
 _UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
 _LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
@@ -318,7 +318,7 @@ class disk_errors:  # noqa: N801 - used like a function, several times a file
             return
         shown = local.printable(self._path) or "the folder"
         reason = error.strerror or str(error)
-        if error.errno in _MOVED:
+        if error.errno in _PARENT_GONE_ERRNOS:
             text = f"{shown} changed meanwhile ({reason}); it will be checked again"
             raise ParentGoneError(text) from error
         if error.errno in _BAD_NAME_ERRNOS:
