@@ -50,7 +50,7 @@ from aeorsync.runtime.disk.birth import birth_ns
 _UMASK: Final = re.compile(r"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
 _PARENT_GONE_ERRNOS: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
-_UNDATED: Final = frozenset(("vfat", "msdos", "exfat"))
+_FILESYSTEMS_WITHOUT_CTIME: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
 _LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
 _CLOCK_OFFSET_TTL_NS: Final = 600 * 1_000_000_000
@@ -153,8 +153,8 @@ class SafeRoot:
     def has_reliable_timestamps(self) -> bool:
         """Whether an unchanged fingerprint proves that a file is unchanged."""
         kind = mounts.kind(self._handle)
-        if mounts.is_linux(kind) or kind in _UNDATED:
-            return kind not in _UNDATED
+        if mounts.is_linux(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
+            return kind not in _FILESYSTEMS_WITHOUT_CTIME
         with self.folder() as top, suppress(OSError), closing(top.create_staged_file()) as staged:
             os.utime(staged.handle, ns=(_LONG_AGO_NS, _LONG_AGO_NS))
             seen = os.stat(staged.name, dir_fd=top.handle)
