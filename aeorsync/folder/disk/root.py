@@ -52,7 +52,7 @@ _BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
 _PARENT_GONE_ERRNOS: Final = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP}
 _FILESYSTEMS_WITHOUT_CTIME: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
-_LONG_AGO_NS: Final = 1_000_000_000 * 1_000_000_000
+_PROBE_MTIME_NS: Final = 1_000_000_000 * 1_000_000_000
 _CLOCK_OFFSET_TTL_NS: Final = 600 * 1_000_000_000
 """How long a measured clock offset stays valid, since either clock may be adjusted."""
 
@@ -156,7 +156,7 @@ class SafeRoot:
         if mounts.is_linux(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
             return kind not in _FILESYSTEMS_WITHOUT_CTIME
         with self.folder() as top, suppress(OSError), closing(top.create_staged_file()) as staged:
-            os.utime(staged.handle, ns=(_LONG_AGO_NS, _LONG_AGO_NS))
+            os.utime(staged.handle, ns=(_PROBE_MTIME_NS, _PROBE_MTIME_NS))
             seen = os.stat(staged.name, dir_fd=top.handle)
             return seen.st_ctime_ns != seen.st_mtime_ns
         return False  # it cannot be found out
