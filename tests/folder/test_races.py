@@ -16,7 +16,7 @@ import pytest
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.disk.directory import EntryChangedError
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.model.local import Content, Fingerprint
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
@@ -60,7 +60,7 @@ def save(root: SafeRoot, text: str) -> None:
 def every_change(root: SafeRoot, number: int) -> None:
     """Perform each file system operation that a sync can perform, once."""
     name = f"file{number % 7}"
-    with root.folder("a/b") as folder, disk_errors("a/b"):
+    with root.folder("a/b") as folder, translate_disk_errors("a/b"):
         with closing(folder.create_staged_file()) as staged:
             staged.write(b"theirs")
             staged.finish(number, executable=True)

@@ -21,7 +21,7 @@ from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, StaleError
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, Fingerprint
 from aeorsync.folder.model.steps import Upload
@@ -65,7 +65,7 @@ def read_files(
         for path, fingerprint in fingerprints.items():
             try:
                 folder = parents.open_parent(path)
-                with disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
+                with translate_disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
                     if keep_data:
                         data = os.pread(handle, fingerprint.size, 0)
                         content, hashed_chunks = split_into_chunks(data, root.chunking)
@@ -169,7 +169,7 @@ class ParentDirectoryCache:
         parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
             self._close()
-            with disk_errors(parent):
+            with translate_disk_errors(parent):
                 self._folder = Directory(self._root.settings, self._root.walk(parent), parent)
         return self._folder
 
@@ -184,7 +184,7 @@ def _read_ranges(
 ) -> list[Chunk]:
     # `read_range` checks each chunk's hash, so it does not matter what else has changed.
     folder = parents.open_parent(source.path)
-    with disk_errors(source.path), folder.open(local.name(source.path)) as handle:
+    with translate_disk_errors(source.path), folder.open(local.name(source.path)) as handle:
         return [
             pack(one.id, read_range(handle, one, folder.settings.chunking)[1]) for one in ranges
         ]

@@ -194,15 +194,15 @@ class SafeRoot:
             ParentGoneError: It does not exist, or one of its ancestors is not a directory.
             DiskError: The file system reported an error.
         """
-        with disk_errors(path):
+        with translate_disk_errors(path):
             handle = self.walk(path)
         with handle:
             yield Directory(self.settings, handle, path)
 
     @contextmanager
     def open_parent(self, path: str) -> Iterator[tuple[Directory, str]]:
-        """Hold the folder of a path open, and yield it with the name; errors as `disk_errors`."""
-        with self.folder(local.parent(path)) as folder, disk_errors(path):
+        """Hold the folder of a path open, and yield it with the name; errors as `translate_disk_errors`."""
+        with self.folder(local.parent(path)) as folder, translate_disk_errors(path):
             yield folder, local.name(path)
 
     def walk(self, path: str) -> FileDescriptor:
@@ -218,7 +218,7 @@ class SafeRoot:
 
     def require_free_space(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
-        with disk_errors(path):
+        with translate_disk_errors(path):
             usage = os.fstatvfs(self._handle)
             # Some disks do not say how large they are.
             if usage.f_blocks and usage.f_bavail * usage.f_frsize < size:
@@ -226,7 +226,7 @@ class SafeRoot:
 
     def sync(self) -> None:
         """Make everything durable that was done on the folder's disk; see `has_reliable_sync`."""
-        with disk_errors(""):
+        with translate_disk_errors(""):
             durable.sync_system(self._handle)
 
     def _path_resolves_to(self, path: str, folder: os.stat_result) -> bool:
@@ -296,7 +296,7 @@ class SafeRoot:
         return None
 
 
-class disk_errors:  # noqa: N801 - used like a function, several times a file
+class translate_disk_errors:  # noqa: N801 - used like a function, several times a file
     """Converts an `OSError` in the block into an error of this module, about the given path.
 
     Raises:

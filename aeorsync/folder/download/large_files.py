@@ -30,7 +30,7 @@ from aeorsync.folder.chunks import (
 )
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory, NameCollisionError, StagedFile
-from aeorsync.folder.disk.root import BadNameError, DiskError, disk_errors
+from aeorsync.folder.disk.root import BadNameError, DiskError, translate_disk_errors
 from aeorsync.folder.download.local_writer import (
     LocalWriter,
     NoFolderError,
@@ -166,7 +166,7 @@ class _Download:
         if writing is None or writing.file.handle < 0:
             raise StaleError("it is fetched again")
         file, folder = writing.file, self._folders.parent_of(step.path)
-        with disk_errors(step.path):
+        with translate_disk_errors(step.path):
             set_metadata(folder, step, file)
             file.sync()
             interrupted.log_replacements(self.context.ledger, [step])
@@ -200,7 +200,7 @@ class _Download:
             await self._order.wait_for(lambda: self._written == number or self._is_broken)
             if self._is_broken:
                 return
-            with disk_errors(self.path):
+            with translate_disk_errors(self.path):
                 await bridge.run(writing.append_chunks, found, self.size)
             self.done = writing.file.size
             self._written += 1
@@ -211,7 +211,7 @@ class _Download:
     def _begin(self) -> _PartialFile:
         self._on_disk = find_local_chunks(self.context.ledger, self.step)
         self._bases = find_delta_bases(self.step, self._on_disk)
-        with disk_errors(self.path):
+        with translate_disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
             self._writing = writing = self._open(self._folders.parent_of(self.path))
         return writing
@@ -236,7 +236,7 @@ class _Download:
             # All chunks were correct but the file hash is not, so resuming would not help.
             file.close()
             raise CorruptError("the content that the server sent does not match its hash")
-        with disk_errors(self.path):
+        with translate_disk_errors(self.path):
             file.sync()
 
     def _close(self) -> None:

@@ -40,7 +40,7 @@ from aeorsync.folder.disk.directory import (
     ReplacedError,
     StagedFile,
 )
-from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, translate_disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
@@ -110,7 +110,7 @@ class OpenDirectories:
                 if not self._root.has_reliable_sync:
                     self.sync()
                 self.close()
-            with disk_errors(parent):
+            with translate_disk_errors(parent):
                 found = Directory(self._root.settings, self._walk(parent, makes=makes), parent)
             self._held[parent] = found
         return found
@@ -121,7 +121,7 @@ class OpenDirectories:
             self._root.sync()
             if self._root.has_reliable_sync:
                 return
-        with disk_errors(""):
+        with translate_disk_errors(""):
             for folder in self._held.values():
                 folder.sync()
 
@@ -327,7 +327,7 @@ class LocalWriter:
         with closing(OpenDirectories(self._context.root, are_many=are_many)) as folders:
             for step in steps:
                 try:
-                    with disk_errors(step.path):
+                    with translate_disk_errors(step.path):
                         updates |= act(folders, step)
                 except AeorError as error:
                     self.report_failure(step.path, error)
@@ -472,7 +472,7 @@ class DownloadBatch:
         """Rename the staged files into place."""
         for download, file, chunks in self._ready:
             try:
-                with disk_errors(download.path):
+                with translate_disk_errors(download.path):
                     folder = self.folders.parent_of(download.path)
                     self.state_updates[download.path] = self._placer.place(
                         folder, download, file, chunks
@@ -490,7 +490,7 @@ class DownloadBatch:
     def _stage(self, sources: ChunkReader, download: Download) -> None:
         data, packed = _assemble(download, sources)
         folder = self.folders.parent_of(download.path)
-        with disk_errors(download.path):
+        with translate_disk_errors(download.path):
             file = folder.create_staged_file()
             try:
                 file.write(data)

@@ -20,7 +20,7 @@ from contextlib import suppress
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange
@@ -82,7 +82,7 @@ class Placeholders:
         folder = local.parent(path)
         if folder not in self._odd:
             self._odd[folder] = frozenset()
-            with suppress(AeorError), self._root.folder(folder) as opened, disk_errors(folder):
+            with suppress(AeorError), self._root.folder(folder) as opened, translate_disk_errors(folder):
                 self._odd[folder] = names.list_misencoded_names(opened.handle)
         odd = self._odd[folder]
         return bool(odd) and not odd.isdisjoint(names.legacy_encoded_spellings(local.name(path)))

@@ -29,7 +29,7 @@ from aeorsync.core.private import layout
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import LocalChange
@@ -115,7 +115,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
     for path in sorted(directories, reverse=True):  # a directory comes after its contents
         deleted.remove(path)
         # An unreadable directory stays as it is; the scan reports it.
-        with suppress(AeorError), root.folder(path) as folder, disk_errors(path):
+        with suppress(AeorError), root.folder(path) as folder, translate_disk_errors(path):
             found = listing.read(folder.handle)
             names = (*found.folders, *found.others, *found.broken)
             left = {local.join(path, name) for name in names} - deleted

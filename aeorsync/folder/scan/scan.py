@@ -42,7 +42,7 @@ from aeorsync.errors import StaleError
 from aeorsync.folder import transfers
 from aeorsync.folder.disk import file_content, names
 from aeorsync.folder.disk.directory import OPEN_DIRECTORY_FLAGS, Directory
-from aeorsync.folder.disk.root import SafeRoot, disk_errors
+from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
@@ -195,7 +195,7 @@ class Scan:
         return known[folder]
 
     def _top(self) -> _Frame:
-        with self._root.folder() as top, disk_errors(""):
+        with self._root.folder() as top, translate_disk_errors(""):
             rules = self._rules.with_file(top)
             return _Frame(Directory(top.settings, os.dup(top.handle), ""), rules)
 

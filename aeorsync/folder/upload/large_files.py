@@ -45,7 +45,7 @@ from aeorsync.folder.disk.file_content import (
     hash_edited_file,
     require_content,
 )
-from aeorsync.folder.disk.root import DiskError, disk_errors
+from aeorsync.folder.disk.root import DiskError, translate_disk_errors
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, SyncedState, chunk_ranges
 from aeorsync.folder.model.steps import Upload
@@ -219,7 +219,7 @@ class NewUpload(LargeUpload):
         """Raise `StaleError` unless the file still holds what was read, or begins with it."""
         if self._cutting is not None:
             content = Content(self._cutting.hash, self._cutting.size, b"".join(self._cut))
-            with disk_errors(self.path):
+            with translate_disk_errors(self.path):
                 fingerprint, may_grow = self.step.fingerprint, self._may_grow
                 await bridge.run(
                     require_content, self._handle, fingerprint, content, may_grow=may_grow
@@ -243,7 +243,7 @@ class NewUpload(LargeUpload):
             self._chunks = self._cutting.chunks()
         found: dict[bytes, memoryview | bytes] = {}
         stop = self._read + self.context.request_sizer.request_bytes
-        with disk_errors(self.path):
+        with translate_disk_errors(self.path):
             seen = os.fstat(self._handle)
             if not seen.st_nlink or seen.st_size < self.size:
                 raise StaleError(

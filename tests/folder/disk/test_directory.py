@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync.folder.disk import directory
 from aeorsync.folder.disk.directory import EntryChangedError, Directory, NameCollisionError
-from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, disk_errors
+from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, translate_disk_errors
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import entries
 from tests.support.folders import change, put, texts
@@ -185,9 +185,9 @@ def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
     cut_ends(monkeypatch)
     with root.folder() as folder:
         for name in ("x" * 300, "Inc."):
-            with pytest.raises(BadNameError), disk_errors(name):
+            with pytest.raises(BadNameError), translate_disk_errors(name):
                 folder.make_folder(name)
-        with pytest.raises(BadNameError), disk_errors("etc."):
+        with pytest.raises(BadNameError), translate_disk_errors("etc."):
             put(folder, "etc.", None)
         put(folder, "etc", None)
     monkeypatch.undo()
