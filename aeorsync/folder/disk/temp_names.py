@@ -19,7 +19,7 @@ from aeorsync.runtime import randomness
 PREFIX: Final = ".aeorsync-tmp-"
 ID_FILE: Final = f"{PREFIX}folder"
 """Clients of all versions ignore it for its prefix, and never delete it for its ending."""
-_FORM: Final = re.compile(
+_TEMP_NAME_PATTERN: Final = re.compile(
     re.escape(PREFIX) + r"(?P<tag>[0-9a-f]{8})-(?:s|d|x(?P<inode>[0-9a-f]+))-[0-9a-f]{16}\Z"
 )
 _DELETED: Final = re.compile(r"\.(?:nfs[0-9a-f]{24}|fuse_hidden[0-9a-f]{16})\Z")
@@ -51,7 +51,7 @@ def is_temp(name: str) -> bool:
 
 def parse(name: str) -> TempName | None:
     """Return the parts of a temporary name, or None if it has none of these forms."""
-    found = _FORM.match(name)
+    found = _TEMP_NAME_PATTERN.match(name)
     if found is None:
         return None
     return TempName(found["tag"], name[_ROLE], int(found["inode"] or "0", 16))
