@@ -22,7 +22,7 @@ ID_FILE: Final = f"{PREFIX}folder"
 _TEMP_NAME_PATTERN: Final = re.compile(
     re.escape(PREFIX) + r"(?P<tag>[0-9a-f]{8})-(?:s|d|x(?P<inode>[0-9a-f]+))-[0-9a-f]{16}\Z"
 )
-_DELETED: Final = re.compile(r"\.(?:nfs[0-9a-f]{24}|fuse_hidden[0-9a-f]{16})\Z")
+_DELETED_OPEN_FILE_PATTERN: Final = re.compile(r"\.(?:nfs[0-9a-f]{24}|fuse_hidden[0-9a-f]{16})\Z")
 _ROLE: Final = len(PREFIX) + 9
 
 
@@ -45,7 +45,7 @@ def is_temp(name: str) -> bool:
     NFS and FUSE keep a deleted file that a program has still open under such a name.
     """
     return name.startswith(".") and (
-        name[: len(PREFIX)].lower() == PREFIX or _DELETED.match(name) is not None
+        name[: len(PREFIX)].lower() == PREFIX or _DELETED_OPEN_FILE_PATTERN.match(name) is not None
     )
 
 
