@@ -187,7 +187,9 @@ def _apply_deltas(
     rebuilt: list[Chunk] = []
     with ChunkReader(root, (), on_disk) as sources:
         for delta in deltas:
-            parts = [sources.get(base) for base in delta.bases if base in requested_bases[delta.id]]
+            parts = [
+                sources.get(base) for base in delta.bases if base in requested_bases[delta.id]
+            ]
             base = b"".join(part for part in parts if part is not None)
             try:
                 plain = apply_delta(delta.stored, base, delta.size)

@@ -185,8 +185,9 @@ def _adopt_if_copy(
 def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
     """Return the names and inodes of the conflict copies that other synced folders manage.
 
-    The same folder may be synced with several servers. In that case the inode is `_ANY_INODE`, because
-    disks may change it. The other synced folder may also be inside this one, or contain it.
+    The same folder may be synced with several servers. In that case the inode is `_ANY_INODE`,
+    because disks may change it. The other synced folder may also be inside this one, or contain
+    it.
     """
     ours, found = context.ledger.path, set[tuple[str, int]]()
     for ledger in ours.parent.parent.glob(f"*/{ours.name}"):
@@ -257,7 +258,11 @@ class _ConflictCopyUpdater:
             taken = _non_provisional_copies(ledger.copies_in(self._folder))
             for name in _list_possible_copies(folder.handle, original):
                 path, fingerprint = local.join(self._folder, name), folder.fingerprint(name)
-                if path in taken or fingerprint is None or not _has_same_kind_and_size(fingerprint, loser):
+                if (
+                    path in taken
+                    or fingerprint is None
+                    or not _has_same_kind_and_size(fingerprint, loser)
+                ):
                     continue
                 if ledger.synced_state(path) is not None and ledger.pending_at(path) != b"":
                     continue  # the server has an ordinary file with this name
@@ -267,7 +272,9 @@ class _ConflictCopyUpdater:
                     return path
         return None
 
-    def _update_copy_metadata(self, path: str, fingerprint: Fingerprint, loser: LosingVersion) -> Fingerprint:
+    def _update_copy_metadata(
+        self, path: str, fingerprint: Fingerprint, loser: LosingVersion
+    ) -> Fingerprint:
         """Give a copy the times and the mode of its version, unless it was edited."""
         wanted = loser.mtime_ns, loser.executable
         closed = loser.closed if self._context.root.has_modes else 0

@@ -53,7 +53,8 @@ class RemainingWork(msgspec.Struct):
     Attributes:
         retry_paths: Paths that changed while the pass was processing them.
         deferred: Paths that were postponed for more urgent changes, in plan order.
-        growing_directories: New directories that are still growing, with the seconds to wait for each.
+        growing_directories: New directories that are still growing, with the seconds to wait for
+            each.
         has_remote_changes: Whether the server has more to report about the pass's commits.
         needs_full_pass: Whether the next pass must cover the whole folder.
         root_hash: The server state up to which all changes were read. Empty if there is none.
@@ -179,7 +180,11 @@ class PassContext(msgspec.Struct):
     def report_problem(self, path: str, reason: ProblemReason, message: str) -> None:
         """Report a path that could not be synced."""
         problem, before = Problem(path, reason, message), self.stats.problems.get(path)
-        if reason is ProblemReason.NOT_EMPTY and before is not None and before.why in _READ_FAILURES:
+        if (
+            reason is ProblemReason.NOT_EMPTY
+            and before is not None
+            and before.why in _READ_FAILURES
+        ):
             return
         if len(self.stats.problems) < _MAX_PROBLEMS and before != problem:
             self.stats.problems[path] = problem

@@ -202,10 +202,15 @@ class FolderSync:
             withheld = ledger.journal.withheld
             waiting = ledger.journal.waiting  # older releases do not record it
             return Status(
-                tuple(Conflicted(path, tuple(copy_paths)) for path, copy_paths in sorted(copies.items())),
+                tuple(
+                    Conflicted(path, tuple(copy_paths))
+                    for path, copy_paths in sorted(copies.items())
+                ),
                 tuple(
                     Problem(
-                        at, ProblemReason.WITHHELD if at in withheld else ProblemReason(reason), text
+                        at,
+                        ProblemReason.WITHHELD if at in withheld else ProblemReason(reason),
+                        text,
                     )
                     for at, reason, text in ledger.journal.problems or []
                 ),
@@ -249,7 +254,9 @@ class FolderSync:
             retry_paths, has_remote_changes = retry_paths if passes == 1 else frozenset(), False
         if retry_paths and passes > 1:
             await asyncio.sleep(_RETRY_DELAY_S * min(passes - 1, MAX_TRIES))
-        if retry_paths or ((remaining.needs_full_pass or has_remote_changes) and passes < MAX_TRIES):
+        if retry_paths or (
+            (remaining.needs_full_pass or has_remote_changes) and passes < MAX_TRIES
+        ):
             return replace(
                 scan_scope, paths=None if remaining.needs_full_pass else retry_paths, remote=True
             )
@@ -339,10 +346,14 @@ class FolderSync:
 
     # Passes
 
-    async def _run_pass(self, scan_scope: ScanScope, report: Report, run: "_SyncRun") -> RemainingWork:
+    async def _run_pass(
+        self, scan_scope: ScanScope, report: Report, run: "_SyncRun"
+    ) -> RemainingWork:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
-        return await SyncPass(self._opened, scan_scope, report, run.stats, run.urgent_changes).run()
+        return await SyncPass(
+            self._opened, scan_scope, report, run.stats, run.urgent_changes
+        ).run()
 
     async def _finish_run(self, run: "_SyncRun", report: Report) -> Outcome:
         """Record and report the outcome of a run."""

@@ -95,7 +95,9 @@ class SyncPass:
             transfers.requeue_finished(finished)
             raise
         # A pass that requests a full pass has planned nothing, so finished transfers must wait.
-        unclaimed = finished if remaining.needs_full_pass else finished.intersection(remaining.deferred)
+        unclaimed = (
+            finished if remaining.needs_full_pass else finished.intersection(remaining.deferred)
+        )
         transfers.requeue_finished(unclaimed)
         transfers.discard_finished(finished - unclaimed)
         self._report_changing_paths()

@@ -109,8 +109,8 @@ class TransferQueue(Generic[T]):
     def __init__(self, no_small_files: asyncio.Event, on_end: Callable[[str], None]) -> None:
         """Create an empty queue.
 
-        ``no_small_files`` is set while no pass is transferring small files. ``on_end`` is called with the
-        path of each transfer that completes or fails.
+        ``no_small_files`` is set while no pass is transferring small files. ``on_end`` is called
+        with the path of each transfer that completes or fails.
         """
         self._no_small_files = no_small_files
         self._on_end = on_end

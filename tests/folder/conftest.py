@@ -76,7 +76,7 @@ def big(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> byte
     """Return bytes that no node has yet, and lower the limits to split their transfer."""
     monkeypatch.setattr(transfers, "INITIAL_REQUEST_BYTES", 256 * KIB)
     monkeypatch.setattr(transfers, "MAX_REQUEST_BYTES", 512 * KIB)
-    monkeypatch.setattr("aeorsync.folder.disk.file_content._PIECE", 512 * KIB)
+    monkeypatch.setattr("aeorsync.folder.disk.file_content._READ_BLOCK_SIZE", 512 * KIB)
     monkeypatch.setattr("aeorsync.folder.download.large_files._PIECE", 512 * KIB)
     return Random(request.node.nodeid).randbytes(3_000_000)
 

@@ -272,7 +272,9 @@ async def test_any_pass_that_finds_a_problem_fixed_clears_only_that_problem(a: P
             Return the paths reported as fixed and those that still have problems.
             """
             a.events.clear()
-            await folder._run_until_done(ScanScope("local", frozenset({path}), remote=False), a.events.append)
+            await folder._run_until_done(
+                ScanScope("local", frozenset({path}), remote=False), a.events.append
+            )
             mended = [event.path for event in a.events if isinstance(event, Mended)]
             return mended, {problem.path for problem in folder.status().problems}
 

@@ -51,7 +51,9 @@ def _require_not_synced(folder: Path) -> None:
         if not note.is_private:
             continue
         is_same_path = os.path.realpath(note.local) == os.path.realpath(folder)
-        if is_same_path or (record.ledger.exists() and identity.is_ledger_folder_at(record.ledger, folder)):
+        if is_same_path or (
+            record.ledger.exists() and identity.is_ledger_folder_at(record.ledger, folder)
+        ):
             forget = forget_command(note.local)
             text = (
                 f"{folder} is synced with the private folder {note.url}{note.path}. Nothing was"

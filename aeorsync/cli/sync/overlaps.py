@@ -52,7 +52,9 @@ def refuse_overlaps(
         there = mounts.physical_location(other.local)
         if here is None or there is None or here[0] != there[0]:
             continue
-        if not (record.is_running or identity.is_ledger_folder_at(record.ledger, Path(other.local))):
+        if not (
+            record.is_running or identity.is_ledger_folder_at(record.ledger, Path(other.local))
+        ):
             continue
         if (here[1], note.path) == (there[1], other.path):
             continue  # the same pair under another name: only one process at a time keeps it

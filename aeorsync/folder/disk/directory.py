@@ -184,7 +184,9 @@ class StagedFile(msgspec.Struct):
         if inherited is not None:
             inherited.apply_to(self.handle)
         bits = (
-            (_DEFAULT_FILE_MODE & self.mode) if inherited is None else add_read_bits(inherited.mode, opened & self.mode)
+            (_DEFAULT_FILE_MODE & self.mode)
+            if inherited is None
+            else add_read_bits(inherited.mode, opened & self.mode)
         )
         bits = restrict_mode(bits, closed)
         with suppress(PermissionError):  # we own the file, so this disk has no modes
@@ -420,7 +422,11 @@ class Directory:
                         staged.write(data)
                     inherited = LocalMetadata.from_descriptor(handle)
                     staged.finish(
-                        mtime_ns, executable=executable, inherited=inherited, closed=closed, opened=opened
+                        mtime_ns,
+                        executable=executable,
+                        inherited=inherited,
+                        closed=closed,
+                        opened=opened,
                     )
                     staged.sync()
                     installed = self.place(staged, name, expected)
@@ -589,7 +595,9 @@ class Directory:
         except FileNotFoundError:
             self._raise_changed(name)
 
-    def _raise_changed(self, name: str, kind: type[EntryChangedError] = EntryChangedError) -> Never:
+    def _raise_changed(
+        self, name: str, kind: type[EntryChangedError] = EntryChangedError
+    ) -> Never:
         path = local.printable(local.join(self.path, name))
         raise kind(f"{path} changed or is in use by another program; it is kept as it is")
 

@@ -65,7 +65,10 @@ def read_files(
         for path, fingerprint in fingerprints.items():
             try:
                 folder = parents.open_parent(path)
-                with translate_disk_errors(path), folder.open_for_hashing(local.name(path)) as handle:
+                with (
+                    translate_disk_errors(path),
+                    folder.open_for_hashing(local.name(path)) as handle,
+                ):
                     if keep_data:
                         data = os.pread(handle, fingerprint.size, 0)
                         content, hashed_chunks = split_into_chunks(data, root.chunking)
@@ -89,7 +92,9 @@ def read_files(
 def hash_edited_file(root: SafeRoot, source: Upload, *, may_grow: bool) -> Content:
     """Read a file of any size, of which the server has another version; see `require_content`."""
     with root.open_parent(source.path) as (folder, name), folder.open_for_hashing(name) as handle:
-        found = read_content(handle, root.chunking, source.fingerprint.size, source.fingerprint.size)
+        found = read_content(
+            handle, root.chunking, source.fingerprint.size, source.fingerprint.size
+        )
         require_content(handle, source.fingerprint, found, may_grow=may_grow)
     return found
 
@@ -254,7 +259,9 @@ def _hash_file(handle: int, max_bytes: int | None = None) -> bytes:
     return whole.digest()
 
 
-def read_content(handle: int, chunking: Chunking, hint: int, max_bytes: int | None = None) -> Content:
+def read_content(
+    handle: int, chunking: Chunking, hint: int, max_bytes: int | None = None
+) -> Content:
     """Return the content of an open file, or of its first ``max_bytes`` bytes.
 
     ``hint`` is its probable size.
@@ -351,7 +358,9 @@ def _read_blocks(handle: int, max_bytes: int | None) -> Iterator[bytes]:
     """Yield the file, piece by piece, unless the caller is cancelled."""
     at = 0
     while data := os.pread(
-        handle, _READ_BLOCK_SIZE if max_bytes is None else min(_READ_BLOCK_SIZE, max_bytes - at), at
+        handle,
+        _READ_BLOCK_SIZE if max_bytes is None else min(_READ_BLOCK_SIZE, max_bytes - at),
+        at,
     ):
         yield data
         at += len(data)

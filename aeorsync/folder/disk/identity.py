@@ -140,7 +140,9 @@ def is_ledger_folder_at(ledger: Path, path: Path) -> bool:
     with suppress(AeorError, OSError), Ledger(ledger) as opened:
         wanted = stored_id(opened)
         with FileDescriptor(os.open(path, _OPEN_DIRECTORY_FLAGS)) as handle:
-            return wanted is not None and wanted.matches_folder(handle, RootId.from_descriptor(handle))
+            return wanted is not None and wanted.matches_folder(
+                handle, RootId.from_descriptor(handle)
+            )
     return False
 
 
@@ -200,7 +202,9 @@ def write_attribute(top: Directory, name: str, text: str) -> bool:
     return False
 
 
-def write_file(top: Directory, name: str, text: str, move_into_place: Callable[..., object]) -> None:
+def write_file(
+    top: Directory, name: str, text: str, move_into_place: Callable[..., object]
+) -> None:
     """Write a world-readable file. ``move_into_place`` is a function of `rename`."""
     with closing(top.create_staged_file()) as staged:
         staged.write(text.encode())

@@ -76,7 +76,9 @@ def delete_obsolete_partials(
         ledger.end_part(part.path)
 
 
-def _delete_or_restore(folder: Directory, ledger: Ledger, name: str, temp: TempName) -> Problem | None:
+def _delete_or_restore(
+    folder: Directory, ledger: Ledger, name: str, temp: TempName
+) -> Problem | None:
     seen = folder.fingerprint(name)
     if seen is None:
         return None

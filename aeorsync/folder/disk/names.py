@@ -106,7 +106,12 @@ def require_utf8() -> None:
 
 def spelling_variants(name: str) -> set[str]:
     """Return other spellings that some file systems treat as the same name."""
-    spellings = {name.swapcase(), name.lower(), name.upper(), name.rstrip(_STRIPPED_TRAILING_CHARS)}
+    spellings = {
+        name.swapcase(),
+        name.lower(),
+        name.upper(),
+        name.rstrip(_STRIPPED_TRAILING_CHARS),
+    }
     spellings |= {unicodedata.normalize(form, name) for form in ("NFC", "NFD")}
     return {one for one in spellings if 0 < len(one.encode()) <= MAX_NAME} - {name}
 

@@ -39,7 +39,12 @@ from aeorsync.core.chunks.chunking import PLAIN, Chunking
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableError
 from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.directory import OPEN_DIRECTORY_FLAGS, Directory, FileDescriptor, RootSettings
+from aeorsync.folder.disk.directory import (
+    OPEN_DIRECTORY_FLAGS,
+    Directory,
+    FileDescriptor,
+    RootSettings,
+)
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
 from aeorsync.runtime.clock import WallClock

@@ -23,7 +23,7 @@ _TEMP_NAME_PATTERN: Final = re.compile(
     re.escape(PREFIX) + r"(?P<tag>[0-9a-f]{8})-(?:s|d|x(?P<inode>[0-9a-f]+))-[0-9a-f]{16}\Z"
 )
 _DELETED_OPEN_FILE_PATTERN: Final = re.compile(r"\.(?:nfs[0-9a-f]{24}|fuse_hidden[0-9a-f]{16})\Z")
-_ROLE: Final = len(PREFIX) + 9
+_ROLE_OFFSET: Final = len(PREFIX) + 9
 
 
 class TempName(NamedTuple):
@@ -54,7 +54,7 @@ def parse(name: str) -> TempName | None:
     found = _TEMP_NAME_PATTERN.match(name)
     if found is None:
         return None
-    return TempName(found["tag"], name[_ROLE], int(found["inode"] or "0", 16))
+    return TempName(found["tag"], name[_ROLE_OFFSET], int(found["inode"] or "0", 16))
 
 
 def staged_name(tag: str) -> str:

@@ -34,13 +34,18 @@ from aeorsync.folder.chunks import (
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content, names
 from aeorsync.folder.disk.directory import (
-    EntryChangedError,
     Directory,
+    EntryChangedError,
     NameCollisionError,
     ReplacedError,
     StagedFile,
 )
-from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, translate_disk_errors
+from aeorsync.folder.disk.root import (
+    BadNameError,
+    ParentGoneError,
+    SafeRoot,
+    translate_disk_errors,
+)
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason

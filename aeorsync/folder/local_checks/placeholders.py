@@ -82,7 +82,11 @@ class Placeholders:
         folder = local.parent(path)
         if folder not in self._odd:
             self._odd[folder] = frozenset()
-            with suppress(AeorError), self._root.folder(folder) as opened, translate_disk_errors(folder):
+            with (
+                suppress(AeorError),
+                self._root.folder(folder) as opened,
+                translate_disk_errors(folder),
+            ):
                 self._odd[folder] = names.list_misencoded_names(opened.handle)
         odd = self._odd[folder]
         return bool(odd) and not odd.isdisjoint(names.legacy_encoded_spellings(local.name(path)))

@@ -35,7 +35,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
-from aeorsync.folder.disk.file_content import read_hash_or_target, read_files
+from aeorsync.folder.disk.file_content import read_files, read_hash_or_target
 from aeorsync.folder.disk.names import is_listed_only_as_variant
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger

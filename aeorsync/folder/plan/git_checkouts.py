@@ -55,7 +55,10 @@ async def removed_by_git(
     def compare() -> set[str]:
         with suppress(KeyError, OSError, CorruptError, StaleError, DiskError):
             old = b"".join(verify_and_unpack(chunks[one], context.root.chunking) for one in ids)
-            with context.root.open_parent(index) as (at, name), os.fdopen(at.open(name), "rb") as file:
+            with (
+                context.root.open_parent(index) as (at, name),
+                os.fdopen(at.open(name), "rb") as file,
+            ):
                 before = parse_index(old, needs_tree=True)
                 after = parse_index(file.read(_MAX_SIZE))
             if before is not None and after is not None:

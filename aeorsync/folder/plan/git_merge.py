@@ -31,7 +31,12 @@ from msgspec.structs import replace
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
-from aeorsync.folder.chunks import DamagedChunkError, fetch_chunks, split_chunk_ids, verify_and_unpack
+from aeorsync.folder.chunks import (
+    DamagedChunkError,
+    fetch_chunks,
+    split_chunk_ids,
+    verify_and_unpack,
+)
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import BadNameError, DiskError
 from aeorsync.folder.local_checks.state_reset import record_as_outdated
@@ -259,7 +264,9 @@ class _RepositoryMerge:
         return await bridge.run(
             lambda: {
                 name: _bytes_to_text(
-                    b"".join(verify_and_unpack(chunks[one], self._context.root.chunking) for one in ids)
+                    b"".join(
+                        verify_and_unpack(chunks[one], self._context.root.chunking) for one in ids
+                    )
                 )
                 for name, ids in lists.items()
             }
@@ -281,7 +288,10 @@ class _RepositoryMerge:
             for ancestor in reversed(list(local.path_and_ancestors(local.parent(path)))):
                 with root.open_parent(ancestor) as (above, own):
                     above.make_folder(own)
-            with root.open_parent(path) as (folder, own), closing(folder.create_staged_file()) as staged:
+            with (
+                root.open_parent(path) as (folder, own),
+                closing(folder.create_staged_file()) as staged,
+            ):
                 staged.write(f"{tip}\n".encode())
                 staged.finish(self._context.began_ns, executable=False)
                 staged.sync()

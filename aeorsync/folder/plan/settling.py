@@ -97,7 +97,9 @@ class _MoveDetector:
             for path, state in synced.items()
             if state.kind is not Kind.DIRECTORY
         }
-        self._ids = set(map(directory_ids.stored_directory_id, synced.values())) - {directory_ids.UNKNOWN}
+        self._ids = set(map(directory_ids.stored_directory_id, synced.values())) - {
+            directory_ids.UNKNOWN
+        }
 
     def any_moved_into(self, entries: _Entries) -> bool:
         """Whether any of these new entries was synced under another path. Blocking."""

@@ -41,7 +41,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.directory import EntryChangedError, Directory
+from aeorsync.folder.disk.directory import Directory, EntryChangedError
 from aeorsync.folder.disk.root import DiskError, ParentGoneError, SafeRoot
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason

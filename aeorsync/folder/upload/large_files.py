@@ -39,10 +39,10 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk.file_content import (
-    HashedChunk,
     FileChunker,
-    read_chunks,
+    HashedChunk,
     hash_edited_file,
+    read_chunks,
     require_content,
 )
 from aeorsync.folder.disk.root import DiskError, translate_disk_errors

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from aeorsync.core import scratch_names
 from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.directory_ids import UNKNOWN, stored_directory_id, is_comparable
+from aeorsync.folder.disk.directory_ids import UNKNOWN, is_comparable, stored_directory_id
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -188,7 +188,9 @@ def _find_directory_origins(
     replaced = {
         path: now.get(path, UNKNOWN)
         for path, before in synced.items()
-        if _is_replaced(stored_directory_id(before), now.get(path, UNKNOWN), is_refilled=path in refilled)
+        if _is_replaced(
+            stored_directory_id(before), now.get(path, UNKNOWN), is_refilled=path in refilled
+        )
     }
     sources: dict[str, MoveSource | None] = dict.fromkeys(replaced)
     left = [
@@ -227,5 +229,7 @@ def _by_id(directories: Iterable[MoveSource]) -> dict[int, MoveSource]:
     """Return directories by their ids, without those whose id is unknown or ambiguous."""
     found: dict[int, MoveSource | None] = {UNKNOWN: None}
     for source in directories:
-        found[stored_directory_id(source.synced)] = None if stored_directory_id(source.synced) in found else source
+        found[stored_directory_id(source.synced)] = (
+            None if stored_directory_id(source.synced) in found else source
+        )
     return {key: source for key, source in found.items() if source is not None}

@@ -49,7 +49,12 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.file_content import ReadResults, read_modes, read_files, read_wanted_chunks
+from aeorsync.folder.disk.file_content import (
+    ReadResults,
+    read_files,
+    read_modes,
+    read_wanted_chunks,
+)
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import (
     Deleted,

@@ -12,8 +12,13 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.folder.disk import directory
-from aeorsync.folder.disk.directory import EntryChangedError, Directory, NameCollisionError
-from aeorsync.folder.disk.root import BadNameError, ParentGoneError, SafeRoot, translate_disk_errors
+from aeorsync.folder.disk.directory import Directory, EntryChangedError, NameCollisionError
+from aeorsync.folder.disk.root import (
+    BadNameError,
+    ParentGoneError,
+    SafeRoot,
+    translate_disk_errors,
+)
 from aeorsync.runtime.disk import rename
 from aeorsync.runtime.disk.open_files import entries
 from tests.support.folders import change, put, texts
