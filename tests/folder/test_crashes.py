@@ -12,7 +12,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.leftovers import clean_temp_files, delete_obsolete_partials
+from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.stories import Person, are_equal

@@ -29,8 +29,8 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import ParentDirectoryCache
-from aeorsync.folder.disk.leftovers import clean_temp_files
 from aeorsync.folder.disk.root import ParentGoneError, SafeRoot
+from aeorsync.folder.disk.temp_cleanup import clean_temp_files
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint

@@ -8,7 +8,7 @@
 The tag stands for the pair of a folder and a remote path, of which only one process runs at a
 time. A crash may leave any of these files. Staged ones can be deleted. An ``x`` whose inode is not
 the one in its name, and every ``d``, is a file of the user: the process had not yet checked
-whether it was the one to replace or delete (`leftovers`).
+whether it was the one to replace or delete (`temp_cleanup`).
 """
 
 import re

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.leftovers import clean_temp_files, delete_obsolete_partials
+from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.local_checks import exclusions, placeholders, state_reset
 from aeorsync.folder.local_checks.state_reset import RelativeAge
 from aeorsync.folder.model.events import Noted, Problem
