@@ -216,7 +216,7 @@ class App:
         scope["path_prefix"] = match.prefix
         scope["path_params"] = match.segments
         share = stack.enter_context(
-            node.limits.budget.share(_PEERS if caller.is_peer else caller.quota_account)
+            node.limits.budget.new_reservation(_PEERS if caller.is_peer else caller.quota_account)
         )
         lending = scope.get("extensions", {}).get(long_body.EXTENSION, nullcontext)
         stack.enter_context(lending(share))

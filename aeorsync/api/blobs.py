@@ -133,7 +133,7 @@ async def check(call: Call) -> Json[CheckReply] | Response:
     """
     permissions.require_login(call)
     caller, node = call.caller, call.node
-    with node.limits.budget.share(caller.quota_account) as share:
+    with node.limits.budget.new_reservation(caller.quota_account) as share:
         body = await call.bytes(limits.MAX_BLOBS_JSON, share.reserve)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
             share.reserve(2 * len(body))  # each parsed id is a separate object
@@ -222,7 +222,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
         await bridge.run(call.node.repository.store.room.require, int(coming))
     # Another process may get the request that commits them.
     flushes = not query.flag("volatile") or call.node.repository.store.is_shared
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         async with ChunkReceiver(call, share, flushes=flushes) as receiver:
             is_first = True
             async for frames in read_frames(call, share, CHUNK_FRAME):
@@ -294,7 +294,7 @@ def _should_be_here(node: Node, name: bytes) -> bool:
 async def describe_parts(call: Call) -> Response:
     """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.reserve)
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, names)
@@ -340,7 +340,7 @@ def plain_chunks(
 async def follow_recipes(call: Call) -> Json[RecipesReply]:
     """Build new chunks from stored chunks and recipes."""
     permissions.require_writer(call)
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         body = await call.bytes(limits.MAX_RECIPES, share.reserve)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}

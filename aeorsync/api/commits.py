@@ -107,7 +107,7 @@ async def commit(call: Call) -> Json[CommitReply]:
     """Commit multiple changes atomically."""
     permissions.require_login(call)
     node, caller = call.node, call.caller
-    with node.limits.budget.share(caller.quota_account) as share:
+    with node.limits.budget.new_reservation(caller.quota_account) as share:
         chunks = CommitChunks()
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
             request = await _read_framed_commit(call, share, chunks)

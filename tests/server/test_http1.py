@@ -253,7 +253,7 @@ class Reader:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         lend = scope["extensions"][EXTENSION] if self.lends else contextlib.nullcontext
-        with self.budget.share() as share, lend(share):
+        with self.budget.new_reservation() as share, lend(share):
             message = {"more_body": True}
             while message.get("more_body"):
                 message = await receive()

@@ -187,7 +187,7 @@ class Session:
         return False
 
     async def _serve_one(self, handle: Handler) -> None:
-        with self.budget.share(_OWNER) as share:
+        with self.budget.new_reservation(_OWNER) as share:
             async with asyncio.timeout(MESSAGE_S):
                 length = wire.parse_length(await self.reader.readexactly(wire.HEAD_SIZE))
                 share.reserve(2 * length)  # the text, and the records in it

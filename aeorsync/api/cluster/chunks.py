@@ -185,7 +185,7 @@ async def _read_chunk_request(call: Call) -> tuple[dict[str, bytes], Bases]:
     if call.caller.is_peer:
         # Not counted in the memory budget, so that large uploads do not stop nodes from syncing.
         return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, lambda _: None))
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         return await bridge.run(read, await call.bytes(limits.MAX_CHUNKS_BODY, share.reserve))
 
 

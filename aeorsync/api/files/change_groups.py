@@ -53,7 +53,7 @@ async def in_groups(
     labels, extents = list(changes), list(changes.values())
     while labels:
         count = await bridge.run(_count_first_group, call, extents)
-        with call.node.limits.budget.share(call.share.owner) as share:
+        with call.node.limits.budget.new_reservation(call.share.owner) as share:
             await make(replace(call, share=share), labels[:count])
         del labels[:count], extents[:count]
 

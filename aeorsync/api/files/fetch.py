@@ -248,7 +248,7 @@ class _ScanBudget:
 )
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         body = await call.bytes(limits.MAX_FETCH_BODY, share.reserve)
         request, items = await bridge.run(_read, call, share, body)
         call.share.reserve(_SENDING + _ITEM_COST * len(items))

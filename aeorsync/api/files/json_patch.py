@@ -76,7 +76,7 @@ async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
     upload = UploadRequest.read(call, call.headers())
     depth = Query.from_call(call).integer("depth", _DEEPEST, ALL)
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         patch = await call.bytes(limits.MAX_PATCH, share.reserve)
         patch = await bridge.run(_to_utf8_json, patch, "the patch")
         lock = _locks.setdefault(upload.path, asyncio.Lock())
@@ -93,7 +93,7 @@ async def _try_merge(
     call: Call, upload: UploadRequest, patch: bytes, depth: int
 ) -> Json[FileReply]:
     old = await bridge.run(_find_original, call.node.tree, upload, call.caller.access)
-    with call.node.limits.budget.share(call.caller.quota_account) as share:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         content = await _merged(call, upload, old, share, patch, depth)
     operation = _operation(upload, old, content, call.caller.access)
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201

@@ -99,7 +99,7 @@ class MemoryBudget:
         self._held: dict[bytes, int] = {}
         self._lock = threading.Lock()
 
-    def share(self, owner: bytes = b"") -> "MemoryReservation":
+    def new_reservation(self, owner: bytes = b"") -> "MemoryReservation":
         """Return an empty reservation for one request. Use it in a ``with`` block."""
         return MemoryReservation(self, owner)
 
