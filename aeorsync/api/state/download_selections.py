@@ -23,25 +23,25 @@ class DownloadSelections:
 
     def __init__(self) -> None:
         # The joined paths and the expiry time, by owner and name, oldest first.
-        self._kept: dict[tuple[bytes, str], tuple[bytes, float]] = {}
+        self._selections: dict[tuple[bytes, str], tuple[bytes, float]] = {}
 
     def add(self, owner: bytes, paths: Sequence[str], now: float) -> str:
         """Store a selection of paths and return its name. ``now`` is in monotonic seconds."""
         joined = "\0".join(paths).encode()
-        self._kept = {key: one for key, one in self._kept.items() if now < one[1]}
-        sizes = {key: len(one[0]) + _SELECTION_OVERHEAD for key, one in self._kept.items()}
+        self._selections = {key: one for key, one in self._selections.items() if now < one[1]}
+        sizes = {key: len(one[0]) + _SELECTION_OVERHEAD for key, one in self._selections.items()}
         free_bytes = MAX_BYTES_PER_CALLER - len(joined) - _SELECTION_OVERHEAD
         for key in reversed([key for key in sizes if key[0] == owner]):
             free_bytes -= sizes[key]
             if free_bytes < 0:
-                del self._kept[key], sizes[key]
+                del self._selections[key], sizes[key]
         if sum(sizes.values()) + len(joined) > MAX_TOTAL_BYTES:
             raise OverloadedError("too many large downloads begin just now; try again in a moment")
         name = randomness.token_hex(_NAME_BYTES)
-        self._kept[owner, name] = joined, now + LIFETIME_S
+        self._selections[owner, name] = joined, now + LIFETIME_S
         return name
 
     def find(self, owner: bytes, name: str, now: float) -> list[str] | None:
         """Return the paths of a selection, or None if it expired or has another owner."""
-        joined, until = self._kept.get((owner, name), (b"", now))
+        joined, until = self._selections.get((owner, name), (b"", now))
         return joined.decode().split("\0") if now < until else None
