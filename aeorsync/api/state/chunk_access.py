@@ -41,7 +41,7 @@ class _RuleSetCache:
     """The readable chunks of callers with the same rules, and the lock for its tree walks."""
 
     readable: ReadableChunks
-    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class ChunkAccess:
@@ -105,7 +105,7 @@ class ChunkAccess:
     @asynccontextmanager
     async def _lock_readable_chunks(self, access: Access) -> AsyncIterator[ReadableChunks]:
         known = self._cache_for(access)
-        async with known.turn, self._walks:
+        async with known.lock, self._walks:
             yield known.readable
 
     def _cache_for(self, access: Access) -> _RuleSetCache:
