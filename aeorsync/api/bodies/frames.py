@@ -158,7 +158,7 @@ class ChunkReceiver:
         if self._flushes:
             await bridge.run(self._repository.flush)
         caller = self._call.caller
-        before = await self._call.node.files.chunk_access.note(
+        before = await self._call.node.files.chunk_access.record_uploads(
             caller.owner, caller.access, self._names
         )
         if not caller.access.is_everything:
