@@ -143,7 +143,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, named = await with_recovery(
             call.node, _frames, call.node.repository, cursor, reader_filter, options
         )
-        await call.node.files.chunk_access.tell(reader_filter.rules, named)
+        await call.node.files.chunk_access.allow_temporarily(reader_filter.rules, named)
         return await framed_response(call.request, body)
     since = _check_hex(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
@@ -169,7 +169,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     else:
         body, named = await with_async_recovery(call.node, partial(call.run_queued, page))
     call.share.reserve(len(body))
-    await call.node.files.chunk_access.tell(reader_filter.rules, named)
+    await call.node.files.chunk_access.allow_temporarily(reader_filter.rules, named)
     return Response(body, media_type="application/json")
 
 

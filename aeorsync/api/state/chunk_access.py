@@ -82,7 +82,7 @@ class ChunkAccess:
             recorded &= await self.hidden()
         return await bridge.run(self._uploaded.note, owner, recorded) if recorded else recorded
 
-    async def tell(self, access: Access, ids: Collection[bytes]) -> None:
+    async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
         if ids and not access.is_everything:
             await bridge.run(self._cache_for(access).readable.tell, ids)
