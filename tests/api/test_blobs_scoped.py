@@ -197,7 +197,7 @@ def test_deleting_a_folder_preserves_files_hidden_from_the_caller(call: Browser)
 def test_root_cannot_read_system_chunks_by_committing_them_as_a_file(call: Browser) -> None:
     call.here.make_key(label="a secret label")
     repository = call.repository
-    hidden = sorted(call.run(call.here.node.files.chunk_access.hidden()))
+    hidden = sorted(call.run(call.here.node.files.chunk_access.system_only_chunks()))
     assert hidden
     asked = {"hashes": [name.hex() for name in hidden]}
     assert call("POST", "/blobs/check", json=asked).json()["have"] == []

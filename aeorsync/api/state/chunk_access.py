@@ -60,7 +60,7 @@ class ChunkAccess:
     async def filter_readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Return the given chunks that a caller with this access may read."""
         if access.is_everything:
-            return set(ids) - await self.hidden()
+            return set(ids) - await self.system_only_chunks()
         async with self._lock_readable_chunks(access) as readable:
             return await bridge.run(readable.find, ids)
 
@@ -79,7 +79,7 @@ class ChunkAccess:
         """
         recorded = set(ids)
         if access.is_everything:
-            recorded &= await self.hidden()
+            recorded &= await self.system_only_chunks()
         return await bridge.run(self._uploaded.note, owner, recorded) if recorded else recorded
 
     async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
@@ -92,7 +92,7 @@ class ChunkAccess:
         async with self._lock_readable_chunks(access):
             return await bridge.run(_find_file, self._repository, access, identity)
 
-    async def hidden(self) -> frozenset[bytes]:
+    async def system_only_chunks(self) -> frozenset[bytes]:
         """Return the chunks that only the system namespace holds; only peers may read them."""
         while self._hidden is None:
             generation = self._generation
