@@ -49,7 +49,7 @@ class Histogram:
         self.counts = [0] * (len(bounds) + 1)
         self.sum = 0.0  # sum of all durations, in seconds
 
-    def note(self, seconds: float) -> None:
+    def observe(self, seconds: float) -> None:
         """Count one duration."""
         self.counts[bisect_left(self._bounds, seconds)] += 1
         self.sum += seconds
@@ -80,7 +80,7 @@ class Counters:
     def record_commit(self, committed: Committed) -> None:
         """Count a commit. The repository calls this as a listener."""
         with self.lock:
-            self.commits.note(committed.seconds)
+            self.commits.observe(committed.seconds)
             self.changes += len(committed.changes)
 
     def record_request(self, method: str, status: int, seconds: float) -> None:
@@ -92,7 +92,7 @@ class Counters:
             histogram = self.latency.get(word)
             if histogram is None:
                 histogram = self.latency[word] = Histogram(_REQUEST_BUCKETS_S)
-            histogram.note(seconds)
+            histogram.observe(seconds)
 
     def store_sizes(self, repository: Repository, wall: WallClock) -> StoreSizes:
         """Return the sizes of the store, which may be some seconds old. Blocking."""
