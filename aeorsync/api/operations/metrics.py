@@ -70,7 +70,7 @@ async def show_metrics(call: Call) -> Response:
         progress=await bridge.run(_progress, node.member, peers),
         cycle_totals=dict(node.sync_stats.sums),
         sync_health=_node_sync_health(node),
-        waiting=node.repository.waiting,
+        queued_writes=node.repository.waiting,
         streams=node.bus.listeners,
         moves=node.member.keeper.moves,
         search=None if node.search is None else await bridge.run(node.search.state),

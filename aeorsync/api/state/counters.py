@@ -124,7 +124,7 @@ class ScrapeValues:
         tuple[int, Direction], CycleSums
     ]  # totals of sync cycles, by peer and direction
     sync_health: SyncHealth  # whether the node is in sync with its peers
-    waiting: int  # operations that wait for the writer
+    queued_writes: int  # operations that wait for the writer
     streams: int  # event streams that are open
     # What this node still has to fetch for folders that limit their copies.
     moves: Moves = NO_MOVES
