@@ -222,7 +222,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
                 last_trim = node.wall.monotonic()
                 node.repository.rest()
                 node.files.sorted_folders.evict_unused()
-                node.files.told.close_expired()
+                node.files.live_query_views.close_expired()
                 resources.release_memory()
             for item in due_schedule_items(
                 node.tasks.schedule.all(), last_check_ms, now_ms, node.gc_interval

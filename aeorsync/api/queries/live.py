@@ -159,7 +159,7 @@ class _Client:
         self._owner = owner
         self._scope = _QueryScope(question, node.seal_secret)
         self._steps = _steps.setdefault(
-            node.bus, SharedTreeDiffs(node.repository, node.files.told)
+            node.bus, SharedTreeDiffs(node.repository, node.files.live_query_views)
         )
         self._at: Head | None = None
         self._transition: _Transition | None = None
@@ -232,7 +232,7 @@ class _Client:
             return ()
 
     def _find(self, name: str) -> Head | None:
-        return self._node.files.told.find(lambda root: self._scope.name(root) == name)
+        return self._node.files.live_query_views.find(lambda root: self._scope.name(root) == name)
 
     def _ready(self) -> list[bytes]:
         if self._is_ready:

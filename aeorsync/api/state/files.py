@@ -50,13 +50,13 @@ class FileServices:
         # Views of trees that clients are reading page by page.
         self.paging_views = PinnedViews(_monotonic)
         # Views of the trees that clients of live queries have.
-        self.told = PinnedViews(
+        self.live_query_views = PinnedViews(
             _monotonic, LIVE_QUERY_MAX_VIEWS, LIVE_QUERY_HOLD_S, LIVE_QUERY_MAX_LAG
         )
 
     def _release_views(self, seq: int) -> None:
         """Close older views that are not essential. Their readers start over."""
-        self.told.close_expired(seq)
+        self.live_query_views.close_expired(seq)
         self.comparison_views.close_expired(seq)
 
 

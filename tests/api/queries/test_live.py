@@ -186,7 +186,7 @@ async def test_stream_resets_if_its_trees_are_released_midway(
     first = parsed([*await client.news()])
     await write(there, "/00", 2)
     await write(there, "/new")
-    node.files.told.close_expired(before=node.repository.head.seq + 1)
+    node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
     events = parsed([*await client.news()])
     assert (len(first), events[0][0]) == (5, "reset")
     while not client.is_current:
@@ -205,7 +205,7 @@ async def test_lagging_stream_resets_instead_of_using_a_released_tree(there: Ser
     await write(there, "/a")
     assert [kind for kind, *_ in parsed([*await first.news()])] == ["enter"]
     await write(there, "/b")
-    node.files.told.close_expired(before=node.repository.head.seq + 1)
+    node.files.live_query_views.close_expired(before=node.repository.head.seq + 1)
     assert [kind for kind, *_ in parsed([*await second.news()])] == ["reset"]
 
 
@@ -417,7 +417,7 @@ async def test_client_that_applies_each_event_ends_with_the_query_result(
                 await change(here, chance)
             if chance.random() < 0.02:
                 given_up += 1
-                here.node.files.told.close_expired(before=here.node.repository.head.seq)
+                here.node.files.live_query_views.close_expired(before=here.node.repository.head.seq)
             await chance.choice(replicas).hear()
         async with here.client() as client:
             asked = {"path": "/in", "type": "file", "size": {"min": 3}}
