@@ -62,7 +62,7 @@ class Invitation:
     def __init__(self, code: Code, terms: InvitationTerms, expires_at: float) -> None:
         self.code = code
         self.terms = terms
-        self.until = expires_at  # when the code expires, in monotonic seconds
+        self.expires_at = expires_at  # when the code expires, in monotonic seconds
         self.attempts_left = MAX_WRONG_ATTEMPTS  # remaining wrong attempts
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
         self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
@@ -72,7 +72,7 @@ class Invitation:
 
     def is_open(self, now: float) -> bool:
         """Whether the code can be used."""
-        return self.attempts_left > 0 and self._redemption is None and now < self.until
+        return self.attempts_left > 0 and self._redemption is None and now < self.expires_at
 
     def state(self, now: float) -> str:
         """Return ``open``, ``used`` or ``ended``; it is open until its guest has a key."""
@@ -162,7 +162,7 @@ class Invitations:
         self._by_number = {
             number: one
             for number, one in self._by_number.items()
-            if now < one.until + RETRY_WINDOW_S
+            if now < one.expires_at + RETRY_WINDOW_S
         }
         own = [
             number
