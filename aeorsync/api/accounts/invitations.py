@@ -202,7 +202,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
     request = await call.body(TakeRequest, limits.MAX_LOGIN_JSON)
     found, now = _find_invitation(call), node.wall.monotonic()
     try:
-        secret, plain = found.open(request.exchange, request.sealed, now)
+        secret, plain = found.decrypt_message(request.exchange, request.sealed, now)
     except UnauthorizedError:
         node.count_failed_login(call.request.scope)
         raise
