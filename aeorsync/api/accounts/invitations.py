@@ -231,7 +231,7 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
     node, code = call.node, Code.parse(text)
     try:
         found = node.invitations.get(code.number)
-        found.check(code, node.wall.monotonic())
+        found.verify_code(code, node.wall.monotonic())
     except (NotFoundError, UnauthorizedError) as error:
         node.count_failed_login(call.request.scope)
         raise UnauthorizedError(f"{error.message}; for another one: aeorsync invite") from error

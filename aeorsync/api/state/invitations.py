@@ -115,7 +115,7 @@ class Invitation:
             raise _code_rejected_error(self._failed_exchanges[exchange])
         return secret, plain
 
-    def check(self, code: Code, now: float) -> None:
+    def verify_code(self, code: Code, now: float) -> None:
         """Reject a code whose words differ, and count the wrong attempt."""
         if not compare_digest(code.words.encode(), self.code.words.encode()):
             raise _code_rejected_error(self.count_wrong_attempt(now))
