@@ -144,7 +144,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         inviter_key_id=caller.key_id,
     )
     url = await _reachable_url(call, request.address)
-    made = node.invitations.make(terms, node.wall.monotonic())
+    made = node.invitations.create(terms, node.wall.monotonic())
     reply = InvitationMade(
         code=str(made.code),
         command=_guest_command(url, made),

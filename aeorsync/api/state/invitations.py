@@ -157,7 +157,7 @@ class Invitations:
         # The oldest comes first.
         self._by_number: dict[int, Invitation] = {}
 
-    def make(self, terms: InvitationTerms, now: float) -> Invitation:
+    def create(self, terms: InvitationTerms, now: float) -> Invitation:
         """Create a code with the smallest unused number."""
         self._by_number = {
             number: one
