@@ -226,7 +226,7 @@ def link_item(
 ) -> PublicLinkItem:
     """Return the listing item of a link for a caller with this access. Blocking."""
     use = node.accounts.public_links.use(record.key_id)
-    use += node.limits.link_usage.waiting(record.key_id)
+    use += node.limits.link_usage.buffered_uses(record.key_id)
     secret = public_links.secret_of(record.key_id, node.seal_secret)
     is_known = public_links.digest(secret) == link.secret_hash
     with node.repository.view() as view:

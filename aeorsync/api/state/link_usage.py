@@ -85,10 +85,10 @@ class LinkUsageBuffer:
             self._is_failing = False
 
     def _buffer(self, key: KeyRecord, use: LinkUse) -> None:
-        self._buffered[key.key_id] = key, self.waiting(key.key_id) + use
+        self._buffered[key.key_id] = key, self.buffered_uses(key.key_id) + use
         self._has_buffered.set()
 
-    def waiting(self, key_id: UUID) -> LinkUse:
+    def buffered_uses(self, key_id: UUID) -> LinkUse:
         """Return the uses of a link that are still to be written. Safe from any thread."""
         found = self._buffered.get(key_id)
         return LinkUse() if found is None else found[1]
