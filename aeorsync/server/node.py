@@ -263,7 +263,7 @@ async def _start(
         seal_secret=seal_secret,
         bus=bus,
         wall=wall,
-        is_open=settings.auth == AuthMode.DISABLED,
+        is_auth_disabled=settings.auth == AuthMode.DISABLED,
         jwt_expiry=settings.jwt_expiry,
         started_ms=wall.now_ms(),
         folder=folder.path,
@@ -306,7 +306,7 @@ async def _start(
         root_key=data.new_root_key,
         joined=data.joined,
         shares_keys=data.shares_keys,
-        is_open=node.is_open,
+        is_open=node.is_auth_disabled,
         console=await first_link(node, url, data.new_root_key) if settings.console else None,
         fingerprint=tls.fingerprint,
     )

@@ -277,7 +277,7 @@ async def running(
         seal_secret=blake3(KEY.seed, derive_key_context="test seal").digest(),
         bus=bus,
         wall=clock,
-        is_open=False,
+        is_auth_disabled=False,
         jwt_expiry=JWT_EXPIRY,
         started_ms=clock.now_ms(),
         folder=folder,

@@ -127,7 +127,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
     """Create a single-use invitation code for a key with at most the caller's permissions."""
     node, caller = call.node, call.caller
     request = await call.body(InvitationRequest)
-    if node.is_open:
+    if node.is_auth_disabled:
         raise ConflictError("auth is disabled here, so nobody needs a key")
     path, user_id = paths.parse(request.path), new_key_owner(caller, request.user_id)
     if request.is_for_node:

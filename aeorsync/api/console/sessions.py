@@ -86,7 +86,7 @@ async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
     node = call.node
     request = await call.body(SignIn, limits.MAX_LOGIN_JSON)
-    if node.is_open:
+    if node.is_auth_disabled:
         return await _session_response(call, Caller(ROOT))
     if bool(request.key) == bool(request.link):
         raise BadRequestError("a key is needed to sign in, or a link")

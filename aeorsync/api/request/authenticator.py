@@ -134,14 +134,14 @@ class Authenticator:
         return caller
 
     async def _authenticate(self, scope: Scope, access: Access) -> Caller:
-        if self.node.is_open:
+        if self.node.is_auth_disabled:
             _check_local(scope)
         if access is Access.OPEN:
             return ANONYMOUS
         if access is Access.GUEST:
             return await self._authenticate_guest(scope)
         is_sync = scope["raw_path"].startswith(b"/sync/")
-        if self.node.is_open:
+        if self.node.is_auth_disabled:
             return _PEER if is_sync else _ROOT
         text = _bearer_token(scope, in_query=access is not Access.SYNC)
         if text is None:
@@ -156,7 +156,7 @@ class Authenticator:
 
     async def _authenticate_guest(self, scope: Scope) -> Caller:
         credentials.reject_cross_origin(scope)
-        if self.node.is_open:
+        if self.node.is_auth_disabled:
             return _ROOT
         try:
             return await self._authenticate_cookie(scope)

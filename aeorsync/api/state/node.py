@@ -134,7 +134,7 @@ class Node:
     seal_secret: bytes  # 32 bytes that authenticate ETags; derived from the signing key
     bus: Bus[Committed]  # sends each commit to event streams, in order
     wall: WallClock
-    is_open: bool  # whether auth is disabled, so that every caller is root
+    is_auth_disabled: bool  # whether auth is disabled, so that every caller is root
     jwt_expiry: int  # life of a user token in seconds
     started_ms: int  # when the node was ready, in milliseconds since the Unix epoch
     # Data folder, for the free disk space in the health report; None if there is none.

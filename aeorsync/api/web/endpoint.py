@@ -114,7 +114,7 @@ class Call:
     def is_from_node(self) -> bool:
         """Whether another node sent the request. A newer node may send unknown fields."""
         # Where auth is disabled, every caller on /sync counts as a peer.
-        is_peer = self.caller.is_peer and not self.node.is_open
+        is_peer = self.caller.is_peer and not self.node.is_auth_disabled
         return is_peer or FROM_HEADER in self.request.headers
 
     def headers(self) -> dict[bytes, bytes]:

@@ -245,7 +245,7 @@ def test_too_many_codes_of_one_key_evict_only_its_own_oldest(call: Browser) -> N
 
 
 def test_invitations_are_refused_if_authentication_is_off(start: Start) -> None:
-    call = start(is_open=True)
+    call = start(is_auth_disabled=True)
     assert call.status("POST", "/invitations", json={}, headers={"Host": "localhost"}) == 409
 
 

@@ -307,6 +307,6 @@ def test_joins_are_limited_to_thirty_an_hour(call: Browser) -> None:
 
 
 def test_without_auth_a_node_joins_through_localhost_without_a_token(start: Start) -> None:
-    call = start(member=FakeMember(), is_open=True)
+    call = start(member=FakeMember(), is_auth_disabled=True)
     assert join(call, headers={"Host": "localhost"}, token="").status_code == 200
     assert join(call, token="").status_code == 403

@@ -143,7 +143,7 @@ def test_with_auth_any_host_and_origin_are_accepted(still: Browser) -> None:
 
 
 def test_without_auth_only_local_hosts_and_origins_are_accepted_as_root(start: Start) -> None:
-    call = start(is_open=True)
+    call = start(is_auth_disabled=True)
     call.client = call.here.client("", host="localhost:1")
     put(call, "/a")
     assert (call.read("/a"), call.read("/.aeordb-system/x")) == (b"x", None)

@@ -98,7 +98,7 @@ class Live:
             seal_secret=blake3(KEY.seed, derive_key_context="aeorsync 2026 etag seal").digest(),
             bus=bus,
             wall=wall,
-            is_open=False,
+            is_auth_disabled=False,
             jwt_expiry=3600,
             started_ms=wall.now_ms(),
             sync_stats=tally,
