@@ -275,7 +275,7 @@ async def _start(
         find_lan_host=partial(lan_host, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
-        called=tls.requested_hosts,
+        seen_hosts=tls.requested_hosts,
         leader=LeaderTracker(data.repository.catch_up),
         forwarder=Forwarder(tls.trust),
         search=open_search(settings, data, bus, wall),

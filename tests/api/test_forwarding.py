@@ -115,7 +115,7 @@ async def test_leader_receives_the_client_address_and_rejects_a_forged_one(
     afar.base_url = "https://files.example"
     bearer = {"Authorization": f"Bearer {both.other.here.token}"}
     assert (await afar.get("/sync/conflicts", headers=bearer)).status_code == 200
-    assert node.called == {"files.example"}
+    assert node.seen_hosts == {"files.example"}
     made = await afar.post("/console/links", headers=bearer)
     assert made.json()["url"].startswith("https://files.example/console/")
     assert (await afar.post("/console/session", json={"link": "no"})).status_code == 401

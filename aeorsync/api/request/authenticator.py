@@ -119,7 +119,7 @@ class Authenticator:
         """
         caller = await self._authenticate(scope, access)
         if caller.is_root and scope.get("scheme") == "https":
-            record_host(scope, self.node.called)
+            record_host(scope, self.node.seen_hosts)
         node_id = caller_node_id(scope) if caller.is_peer else None
         if node_id is not None:
             roster = self.node.member.roster

@@ -167,7 +167,7 @@ class Node:
     search: Search | None = None  # the search index; None if search is disabled
     sharing: PublicLinkSettings = field(default_factory=PublicLinkSettings)
     # Host names by which root callers reached the node over HTTPS.
-    called: set[str] = field(default_factory=set)
+    seen_hosts: set[str] = field(default_factory=set)
     leader: LeaderTracker = field(default_factory=LeaderTracker)
     forwarder: Forwarder = field(default_factory=Forwarder)  # forwards requests to the leader
 
