@@ -51,4 +51,4 @@ async def first_link(node: Node, url: str, root_key: str | None) -> str:
 def _address(node: Node, url: str, key_id: UUID | None) -> str:
     if key_id is None:
         return url + HOME
-    return f"{url}{HOME}#sign-in={node.sign_in_links.make(key_id, node.wall.monotonic())}"
+    return f"{url}{HOME}#sign-in={node.sign_in_links.create(key_id, node.wall.monotonic())}"

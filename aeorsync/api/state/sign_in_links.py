@@ -27,7 +27,7 @@ class SignInLinks:
         # The oldest comes first.
         self._links: dict[bytes, tuple[UUID, float]] = {}
 
-    def make(self, key_id: UUID, now: float) -> str:
+    def create(self, key_id: UUID, now: float) -> str:
         """Return the code of a new link that signs in with a key; ``now`` is monotonic seconds."""
         code = randomness.token_hex(_CODE_BYTES)
         self._links = {name: link for name, link in self._links.items() if now < link[1]}

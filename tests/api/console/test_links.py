@@ -63,8 +63,8 @@ def test_guessing_links_is_rate_limited(few_tries: Browser) -> None:
 
 def test_too_many_links_evict_the_oldest_and_codes_are_not_stored_in_plain() -> None:
     links, other, mine = SignInLinks(), uuid4(), uuid4()
-    others = links.make(other, 0.0)
+    others = links.create(other, 0.0)
     assert others not in repr(links._links)
-    codes = [links.make(mine, 0.0) for _ in range(MAX_LINKS_PER_KEY + 1)]
+    codes = [links.create(mine, 0.0) for _ in range(MAX_LINKS_PER_KEY + 1)]
     assert [links.redeem(code, 1.0) for code in codes] == [None] + [mine] * MAX_LINKS_PER_KEY
     assert links.redeem(others, 1.0) == other
