@@ -131,7 +131,7 @@ async def clean_up(node: Node) -> Cleaned:
 
 async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
-    found = await bridge.run(scrub, node.repository, control.report_progress, control.check)
+    found = await bridge.run(scrub, node.repository, control.report_progress, control.raise_if_cancelled)
     lost = found.damaged_chunks
     if lost:
         control.report_progress("fetching", 0, len(lost))
@@ -149,7 +149,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
 
 
 async def _gc(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:
-    return asdict(await collect(node, args, control.report_progress, control.check))
+    return asdict(await collect(node, args, control.report_progress, control.raise_if_cancelled))
 
 
 async def _cleanup(node: Node, _args: NoArgs, _control: TaskControl) -> dict[str, Any]:

@@ -55,7 +55,7 @@ class TaskControl:
         """Make the task stop at its next `raise_if_cancelled`."""
         self._cancelled.set()
 
-    def check(self) -> None:
+    def raise_if_cancelled(self) -> None:
         """End the task here if it was cancelled, or the node is stopping."""
         bridge.raise_if_cancelled()
         if self._cancelled.is_set():

@@ -106,7 +106,7 @@ def test_running_task_reports_progress_and_can_be_cancelled(
         reached.set()
         while True:
             await asyncio.sleep(0.01)
-            control.check()
+            control.raise_if_cancelled()
 
     reached = asyncio.Event()
     monkeypatch.setitem(jobs.JOBS, "reindex", (jobs.ReindexArgs, slow))
