@@ -413,7 +413,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     is_last = Query.from_call(call).flag("last")
     headers = call.headers()
     check_body(headers)
-    body, share, chunker = UploadBody(call, headers), call.share, Chunker()
+    body, share, chunker = UploadBody(call, headers), call.memory, Chunker()
     _check_stretch_size(body.size)
     await bridge.run(call.node.repository.store.room.require, body.size)
     share.reserve(UPLOAD_COST)

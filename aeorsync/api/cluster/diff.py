@@ -168,7 +168,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, named = await with_recovery(call.node, page)
     else:
         body, named = await with_async_recovery(call.node, partial(call.run_queued, page))
-    call.share.reserve(len(body))
+    call.memory.reserve(len(body))
     await call.node.files.chunk_access.allow_temporarily(reader_filter.rules, named)
     return Response(body, media_type="application/json")
 

@@ -43,7 +43,7 @@ async def copy_annotations(call: Call, path: TreePath, to: TreePath) -> None:
     await _remove_unused(call, dead, to)
     records = dead.inside(path)
     if records and not dead.has_room(sum(one.cost + len(to) for one in records)):
-        await call.node.limits.walks.run_continuation(dead.reclaim, call.share.owner)
+        await call.node.limits.walks.run_continuation(dead.reclaim, call.memory.owner)
     await _process(call, records, partial(dead.copy, path=path, to=to))
 
 
@@ -55,6 +55,6 @@ async def _process(
     call: Call, records: Sequence[Record], work: Callable[[Sequence[Record]], None]
 ) -> None:
     if len(records) > MIN_INLINE_ROWS:
-        await call.node.limits.walks.run_continuation(partial(work, records), call.share.owner)
+        await call.node.limits.walks.run_continuation(partial(work, records), call.memory.owner)
     elif records:
         await run(work, records)

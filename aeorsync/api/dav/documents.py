@@ -39,7 +39,7 @@ async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> 
     The parsed tree counts toward the request's memory, and a large body queues for a walk slot.
     """
     body = await call.bytes(limit)
-    call.share.reserve(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
+    call.memory.reserve(_NODE_MEMORY * (body.count(b"<") + body.count(b"=")))
     if len(body) > _SHORT_BODY:
         return await call.run_queued(lambda: interpret(body))
     return interpret(body)

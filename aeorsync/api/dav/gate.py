@@ -122,7 +122,7 @@ async def run_limited(call: Call, work: Callable[[], T]) -> T:
     depth = call.raw_path.count("/") + headers.get("destination", "").count("/")
     if depth > _SHORT_DEPTH or sum(map(len, headers.getlist("if"))) > _SHORT_IF:
         # Not `Call.run_queued`, which would consume the body of a PUT.
-        return await call.node.limits.walks.run(work, call.share.owner)
+        return await call.node.limits.walks.run(work, call.memory.owner)
     return await bridge.run(work)
 
 

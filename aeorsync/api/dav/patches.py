@@ -239,7 +239,7 @@ async def _store_dead(call: Call, path: TreePath, changes: Mapping[str, Element 
         DeadProperties(call.node, call.caller).reclaim()
         store()
 
-    walks, payer = call.node.limits.walks, call.share.owner
+    walks, payer = call.node.limits.walks, call.memory.owner
     count = sum(1 for one in changes.values() if one is not None for _ in one.iter())
     try:
         await (walks.run(store, payer) if count > _FEW_ELEMENTS else run(store))

@@ -41,15 +41,15 @@ async def respond(call: Call) -> Response:
     request = await documents.read_body(call, MAX_BODY, PropfindRequest.parse)
     listing = _Listing(call, PropertySerializer(call, request), depth)
     start = await run_limited(call, listing.first_page)
-    call.share.reserve(len(start))
+    call.memory.reserve(len(start))
     if not listing.is_complete:
         # A caller with too many long requests is refused here, before the status is sent.
         page = await call.run_queued(listing.next_page)
-        call.share.reserve(len(page))
+        call.memory.reserve(len(page))
         start += page
     if listing.is_complete:
         return Response(start, 207, media_type=documents.MEDIA_TYPE)
-    call.share.reserve(_STREAM_MEMORY)
+    call.memory.reserve(_STREAM_MEMORY)
     return _StreamedListing(call, start, listing)
 
 
@@ -84,7 +84,7 @@ class _Listing:
         if self._depth == 0 or not top.is_folder:
             return start + self._end()
         with node.limits.walks.inline_row_limit(
-            self._call.share.owner, access, _PAGE_ROWS
+            self._call.memory.owner, access, _PAGE_ROWS
         ) as rows:
             return start + self._page(rows, _PAGE_BYTES * rows // _PAGE_ROWS)
 
@@ -134,7 +134,7 @@ class _StreamedListing(Response):
 
     async def _pages(self) -> AsyncGenerator[bytes, None]:
         yield self._start
-        walks, share = self._call.node.limits.walks, self._call.share
+        walks, share = self._call.node.limits.walks, self._call.memory
         reserved = _STREAM_MEMORY
         while not self._listing.is_complete:
             page = await walks.run_continuation(self._listing.next_page, share.owner)

@@ -53,8 +53,8 @@ async def in_groups(
     labels, extents = list(changes), list(changes.values())
     while labels:
         count = await bridge.run(_count_first_group, call, extents)
-        with call.node.limits.budget.new_reservation(call.share.owner) as share:
-            await make(replace(call, share=share), labels[:count])
+        with call.node.limits.budget.new_reservation(call.memory.owner) as share:
+            await make(replace(call, memory=share), labels[:count])
         del labels[:count], extents[:count]
 
 
@@ -85,13 +85,13 @@ async def prepare_if_large(
             return _count_entries(view, path, maximum)
 
     def prepare() -> Callable[[Draft], T]:
-        call.share.reserve(_ENTRY_COST * count(_MAX_CHARGED))
+        call.memory.reserve(_ENTRY_COST * count(_MAX_CHARGED))
         return repository.run_apart(operation, call.intent)
 
     if not call.node.is_current_tree or await bridge.run(count, limit + 1) <= limit:
         return operation
     # Wait for a slot regardless of the queue length, because this may be one step of several.
-    return await call.node.limits.walks.run_continuation(prepare, call.share.owner)
+    return await call.node.limits.walks.run_continuation(prepare, call.memory.owner)
 
 
 def _count_first_group(call: Call, extents: list[Extent]) -> int:

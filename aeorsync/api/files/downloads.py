@@ -147,7 +147,7 @@ class ReadRequest:
             headers=dict(scope["headers"]),
             is_head=scope["method"] == "HEAD",
             access=call.caller.access,
-            share=call.share,
+            share=call.memory,
         )
 
 

@@ -251,7 +251,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
         body = await call.bytes(limits.MAX_FETCH_BODY, share.reserve)
         request, items = await bridge.run(_read, call, share, body)
-        call.share.reserve(_SENDING + _ITEM_COST * len(items))
+        call.memory.reserve(_SENDING + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SEARCHED for item in items)
     planning = partial(_plan, node, call.caller, request, items)

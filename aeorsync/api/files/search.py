@@ -195,7 +195,7 @@ async def _search_all_nodes(
     async def here() -> SearchReply:
         await index.prepare()
         find = partial(search_locally, node, index, search_request, None)
-        return await node.limits.walks.run(find, call.share.owner)
+        return await node.limits.walks.run(find, call.memory.owner)
 
     own, peer_results = await asyncio.gather(
         here(), asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values()))
@@ -209,7 +209,7 @@ async def _search_all_nodes(
     best = _merge_ranked_lists([reply.items for reply in replies])
     return SearchReply(
         items=await node.limits.walks.run(
-            partial(_visible_matches, node, search_request, best), call.share.owner
+            partial(_visible_matches, node, search_request, best), call.memory.owner
         ),
         next=None,
         indexed=min(reply.indexed for reply in replies),

@@ -174,7 +174,7 @@ class UploadBody:
 
     def __init__(self, call: Call, headers: etag_headers.Headers) -> None:
         self._receive = call.request.receive
-        self._share = call.share
+        self._share = call.memory
         length = headers.get(b"content-length")
         self._announced = int(length) if length is not None and length.isdigit() else None
         # Content-Length in bytes; 0 if there is none.
@@ -281,7 +281,7 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
         call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
         return head, lambda: repository.store_small(head, is_ours=False)
-    content = await _receive(repository.upload(), head, body, call.share)
+    content = await _receive(repository.upload(), head, body, call.memory)
     call.add_to_digest(content.hash)
     return head, lambda: content
 

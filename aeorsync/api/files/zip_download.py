@@ -223,7 +223,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     Private folders are omitted too.
     """
     chosen = await bridge.run(_distinct, texts)
-    call.share.reserve(_STREAM_COST)
+    call.memory.reserve(_STREAM_COST)
     members = await bridge.run(_plan, call, chosen, shared)
     made = _zip(members, GeneratedBody(call.node))
     fields = {
@@ -255,7 +255,7 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
     """Return every entry of the archive. Blocking."""
     names = TopLevelNames()
     with call.node.tree.view() as view:
-        plan = _Plan(view, call.caller, call.share, shared)
+        plan = _Plan(view, call.caller, call.memory, shared)
         for path in chosen:
             plan.add(path, names.top(path))
     # Omit a symlink with the same name as a folder, or files would be extracted through it.

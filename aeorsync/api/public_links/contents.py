@@ -145,7 +145,7 @@ def _rows(view: View, visit: Visit, folder: TreePath, after: str) -> Iterator[Sh
     figures = cache(partial(_FolderTotals.of, view, visit, folder))
     for child in view.children(folder, after=tree_key_of(f"{folder}/{after}") if after else b""):
         raise_if_cancelled()
-        visit.call.share.reserve(_ROW_COST)
+        visit.call.memory.reserve(_ROW_COST)
         item = _visible_item(view, visit, child, figures)
         if item is not None:
             yield item
@@ -270,7 +270,7 @@ async def send_contents(visit: Visit) -> Response:
         headers=headers,
         is_head=is_head,
         access=call.caller.access,
-        share=call.share,
+        share=call.memory,
     )
     try:
         response = await with_recovery(node, respond, node, request)

@@ -101,7 +101,7 @@ async def _stream(
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener, follows_rules=True)
-        client = _Client(call.node, question, call.share.owner)
+        client = _Client(call.node, question, call.memory.owner)
         for event in await bridge.run(client.begin, last):
             yield event
         # Each wakeup checks the key. Send nothing between the check and the read, because a client

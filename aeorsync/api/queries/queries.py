@@ -103,9 +103,9 @@ async def query(call: Call) -> Json[Listing] | Response:
     page = _Page.read(request)
     if page.is_sorted:
         return await walk_response(
-            call, partial(_sorted_page, call.node, question, page, call.share)
+            call, partial(_sorted_page, call.node, question, page, call.memory)
         )
-    return await bridge.run(_page_by_name, call.node, question, page, call.share)
+    return await bridge.run(_page_by_name, call.node, question, page, call.memory)
 
 
 def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:

@@ -90,7 +90,7 @@ class Call:
     request: Request
     node: Node
     caller: Caller
-    share: MemoryReservation  # the memory reserved for the request until its response is sent
+    memory: MemoryReservation  # the memory reserved for the request until its response is sent
     # The idempotency state of the request. None for an endpoint without `IDEMPOTENCY_KEY`.
     idempotency: IdempotentRequest | None = None
     intent: Intent = OURS  # metadata for all changes of the request; `commit` adds the response
@@ -134,14 +134,14 @@ class Call:
     async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
         """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""
         data = await self.bytes(limit)
-        self.share.reserve_for_json(data)
+        self.memory.reserve_for_json(data)
         if len(data) > _MAX_INLINE_JSON:
             return await bridge.run(self.parse, data, shape)
         return self.parse(data, shape)
 
     async def run_queued(self, work: Callable[[], T]) -> T:
         """Queue slow work for a thread, until the client disconnects. Read the body first."""
-        return await self.node.limits.walks.run(work, self.share.owner, self.request.receive)
+        return await self.node.limits.walks.run(work, self.memory.owner, self.request.receive)
 
     def parse(self, data: bytes, shape: type[T]) -> T:
         """Decode JSON that came with the request; see `json_body.parse_body`."""
@@ -151,13 +151,13 @@ class Call:
         """Read the whole body, which may have at most ``limit`` bytes.
 
         ``reserve`` is called with the length of each piece before the piece is buffered, and
-        raises to reject it. By default, the memory is reserved from `share`.
+        raises to reject it. By default, the memory is reserved from `memory`.
         """
         content_length = self.request.headers.get("content-length", "")
         if content_length.isdecimal() and int(content_length) > limit:
             raise TooLargeError(f"the body is over {limit} bytes")
         data = bytearray()
-        reserve_piece = reserve or self.share.reserve
+        reserve_piece = reserve or self.memory.reserve
         try:
             async for piece in self.request.stream():
                 reserve_piece(len(piece))
@@ -402,7 +402,7 @@ async def walk_response(call: Call, walk: Callable[[], T]) -> Json[T]:
     """
     found = await call.run_queued(walk)
     reply = json_response(found)
-    call.share.reserve(len(reply.body))
+    call.memory.reserve(len(reply.body))
     return reply
 
 

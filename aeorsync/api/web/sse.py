@@ -84,7 +84,7 @@ def reserve_stream(call: Call) -> None:
     """Reserve memory for a new stream, or reject it if the node is at capacity."""
     if not call.caller.is_peer and call.node.bus.listeners >= limits.MAX_STREAMS:
         raise OverloadedError("too many event streams are open on this node; try again later")
-    call.share.reserve(STREAM_MEMORY_BYTES)
+    call.memory.reserve(STREAM_MEMORY_BYTES)
 
 
 def keepalive_interval(call: Call) -> float:
