@@ -264,7 +264,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
         ) as before:  # raised by the handler, once it has the whole request
             response = await confirmation.replay_response(before)
         finally:
-            idempotency.leave()
+            idempotency.finish()
         return await confirmation.wait_for_acks(response)
 
 

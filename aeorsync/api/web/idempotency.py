@@ -126,7 +126,7 @@ class IdempotentRequest:
             or await bridge.run(find_stored_response, self._node, self._key) is not None
         )
 
-    def leave(self) -> None:
+    def finish(self) -> None:
         """Mark the request as finished, so that a waiting retry can continue."""
         if self._digest:
             self._node.pending_requests.leave(self._key.name)
