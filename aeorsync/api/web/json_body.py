@@ -31,7 +31,7 @@ class _UnknownField(NamedTuple):
 
     fields: dict[str, Any]  # the object
     name: str
-    place: str  # names of the enclosing fields, each followed by a dot
+    prefix: str  # names of the enclosing fields, each followed by a dot
     known: list[str]  # names of the fields that the object may have
 
 
@@ -81,8 +81,8 @@ def _handle_validation_error(
             del one.fields[one.name]
         return convert_json(value, shape, prefix)
     for one in unknown:
-        known = [one.place + name for name in one.known]
-        name = f"{one.place}{one.name}"
+        known = [one.prefix + name for name in one.known]
+        name = f"{one.prefix}{one.name}"
         raise InvalidFieldError(unknown_name_message("field", name, known)) from error
     if not isinstance(value, dict):
         raise InvalidFieldError("the body must be one JSON object, in braces") from error
