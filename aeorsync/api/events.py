@@ -237,8 +237,8 @@ async def _stream(
                 yield event
             if wakeup.keepalive is not None:
                 yield wakeup.keepalive
-            if wakeup.beat is not None:
-                yield reader.beat(wakeup.beat)
+            if wakeup.heartbeat is not None:
+                yield reader.beat(wakeup.heartbeat)
                 for event in await reader.figures():
                     yield event
 

@@ -44,5 +44,5 @@ async def _stream(call: Call) -> AsyncGenerator[bytes, None]:
         while (turn := await watch.next_wakeup()) is not None:
             if turn.keepalive is not None:
                 yield turn.keepalive
-            if turn.beat is not None:
+            if turn.heartbeat is not None:
                 yield _PING

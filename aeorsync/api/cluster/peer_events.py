@@ -87,7 +87,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 via = senders(wakeup.batch, asker)
                 is_new = not positions.pulls_directly_from(asker, via)
                 relayed.update(via)
-            if not is_new and relayed and (wakeup.keepalive or wakeup.beat):
+            if not is_new and relayed and (wakeup.keepalive or wakeup.heartbeat):
                 is_new, via = True, tuple(sorted(relayed))
             if is_new:
                 head, graves = node.repository.head, ""
@@ -98,7 +98,7 @@ async def _stream(call: Call, asker: int, *, is_brief: bool) -> AsyncGenerator[b
                 relayed.clear()
             elif wakeup.keepalive is not None:
                 yield wakeup.keepalive
-            if wakeup.beat is not None:
+            if wakeup.heartbeat is not None:
                 yield format_event(
-                    "heartbeat", _encode(wakeup.beat), str(node.repository.head.seq)
+                    "heartbeat", _encode(wakeup.heartbeat), str(node.repository.head.seq)
                 )

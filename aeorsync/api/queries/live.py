@@ -115,7 +115,7 @@ async def _stream(
                 yield event
             if turn.keepalive is not None:
                 yield turn.keepalive
-            if turn.beat is not None:
+            if turn.heartbeat is not None:
                 yield format_position(client.mark)
 
 

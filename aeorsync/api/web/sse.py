@@ -76,7 +76,7 @@ class StreamWakeup:
     """The data that a stream must send after it wakes up."""
 
     batch: Batch[Committed]  # commits from the bus; empty if only a timer fired
-    beat: Heartbeat | None
+    heartbeat: Heartbeat | None
     keepalive: bytes | None
 
 
