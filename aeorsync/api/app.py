@@ -175,7 +175,7 @@ class App:
         """Return the response. ``stack`` holds the request's memory until it is sent."""
         response = self._cors.preflight(scope) or reading.respond_to_root_options(scope)
         if response is None and self._pages is not None:
-            response = self._pages.respond(scope, self._gate.waiting)
+            response = self._pages.respond(scope, self._gate.not_ready_reason)
         if response is not None:
             return response
         node = self._gate.node

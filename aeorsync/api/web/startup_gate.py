@@ -45,7 +45,7 @@ class StartupGate:
         return self._node
 
     @property
-    def waiting(self) -> str | None:
+    def not_ready_reason(self) -> str | None:
         """A message that explains why the node is not ready, or None once it is ready."""
         return self._message if self._node is None else None
 
