@@ -479,7 +479,7 @@ async def _undo(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, s
     versions = {paths.parse(path): wanted[path] for path in wanted}
     await steps.load_results(versions)
     for path, version_id in versions.items():
-        if path in steps.done:
+        if path in steps.results:
             begun.append((path, steps.replay(path)))
             continue
         try:

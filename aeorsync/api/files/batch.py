@@ -105,7 +105,7 @@ async def batch(call: Call) -> Json[BatchResults]:
 
     async def make(call: Call, labels: list[str]) -> None:
         prepared = await _prepare(
-            call, {at: requested[at] for at in labels if at not in steps.done}
+            call, {at: requested[at] for at in labels if at not in steps.results}
         )
         begun = [_submit_change(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _result(one) for one in begun])

@@ -28,7 +28,7 @@ class IdempotentSteps(Generic[T]):
         self._kind = kind
         self._keys: dict[str, ResponseKey] = {}
         # Results of the steps that an earlier attempt of the request committed.
-        self.done: dict[str, T] = {}
+        self.results: dict[str, T] = {}
 
     async def load_results(self, labels: Iterable[str]) -> None:
         """Declare the step labels and load the results of steps that are already done."""
@@ -38,7 +38,7 @@ class IdempotentSteps(Generic[T]):
     def commit(self, label: str, operation: Callable[[Draft], T]) -> "Future[T]":
         """Submit a step to the writer thread unless it is done, and return its result."""
         call, key = self._call, self._keys.get(label)
-        if label in self.done:
+        if label in self.results:
             return self.replay(label)
         if key is None:
             return call.node.tree.commit(operation, call.intent)
@@ -55,7 +55,7 @@ class IdempotentSteps(Generic[T]):
 
     def replay(self, label: str) -> "Future[T]":
         """Return a finished step's result through a commit, so replication can be awaited."""
-        return self._call.node.tree.commit(lambda _: self.done[label], self._call.intent)
+        return self._call.node.tree.commit(lambda _: self.results[label], self._call.intent)
 
     def _load_results(
         self, key_of: Callable[[str], ResponseKey | None], labels: Iterable[str]
@@ -66,4 +66,4 @@ class IdempotentSteps(Generic[T]):
         records = node.repository.store.answers(names) if names else {}
         for label, key in keys.items():
             if key.name in records and (old := key.open(records[key.name], node.wall.now_ms())):
-                self.done[label] = msgspec.msgpack.decode(old.body, type=self._kind)
+                self.results[label] = msgspec.msgpack.decode(old.body, type=self._kind)
