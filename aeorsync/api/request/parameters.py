@@ -66,7 +66,7 @@ class Query:
         """Return the query of a call."""
         return cls(call.request.scope["query_string"])
 
-    def check(self, known: Collection[str]) -> None:
+    def reject_unknown(self, known: Collection[str]) -> None:
         """Reject unknown parameters, which may be typos, except those in `IGNORED_PARAMETERS`."""
         for name, values in self._values.items():
             if name not in known and not IGNORED_PARAMETERS.fullmatch(name):
@@ -119,7 +119,7 @@ async def reject_unused_input(call: Call, endpoint: Endpoint) -> None:
     """
     raw: bytes = call.request.scope["query_string"]
     if raw and not endpoint.is_watched and not call.is_from_node:
-        Query(raw).check(_accepted_parameters(endpoint))
+        Query(raw).reject_unknown(_accepted_parameters(endpoint))
     reads_body = endpoint.request is not None or endpoint.takes_bytes
     if not reads_body and endpoint.method not in _METHODS_WITHOUT_BODY and not call.is_from_node:
         await _check_no_body(call, endpoint)
