@@ -171,7 +171,9 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     data = await _small_body(call)
     chunk = StoredChunk(name, 0, len(data), data)
     taken = await bridge.run(_store, call, chunk)
-    before = await call.node.files.chunk_access.record_uploads(call.caller.owner, call.caller.access, [name])
+    before = await call.node.files.chunk_access.record_uploads(
+        call.caller.owner, call.caller.access, [name]
+    )
     # A caller with rules must not learn which chunks others have uploaded.
     is_new = taken.created if call.caller.access.is_everything else not before
     if is_new:

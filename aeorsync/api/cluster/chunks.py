@@ -146,7 +146,9 @@ async def chunks(call: Call) -> Json[ChunksReply] | Response:
     elif not (given := scope_of_caller(call)).is_everything:
         # Bases need no check: a node may name any, and a delta has only bytes of allowed chunks.
         readable = await call.node.files.chunk_access.filter_readable(given.access, names)
-        allowed = readable.union((await call.node.files.chunk_access.system_only_chunks()).intersection(names))
+        allowed = readable.union(
+            (await call.node.files.chunk_access.system_only_chunks()).intersection(names)
+        )
     if wants_frames(call.request):
         read = _select_reader(call.request, repository, bases)
         if read is _frame_batch and len(allowed) == len(names):

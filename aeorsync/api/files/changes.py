@@ -312,7 +312,9 @@ async def _begin_copy(
         def operation(draft: Draft) -> list[TreePath]:
             return operations.copy(draft, path, folder, call.caller.access)
 
-        ready = operation if label in steps.results else await prepare_if_large(call, path, operation)
+        ready = (
+            operation if label in steps.results else await prepare_if_large(call, path, operation)
+        )
     except AeorError as error:
         return error
     return steps.commit(label, ready)

@@ -117,7 +117,7 @@ def search_locally(
     items, place = page or ([], None)
     return SearchReply(
         items=items,
-        next=None if place is None else positions.seal(_cursor_purpose(node), place),
+        next=None if place is None else positions.encrypt_value(_cursor_purpose(node), place),
         indexed=index.indexed if request.access.is_everything else float(index.was_whole),
     )
 

@@ -131,7 +131,9 @@ async def clean_up(node: Node) -> Cleaned:
 
 async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
-    found = await bridge.run(scrub, node.repository, control.report_progress, control.raise_if_cancelled)
+    found = await bridge.run(
+        scrub, node.repository, control.report_progress, control.raise_if_cancelled
+    )
     lost = found.damaged_chunks
     if lost:
         control.report_progress("fetching", 0, len(lost))

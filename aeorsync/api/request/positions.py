@@ -94,12 +94,12 @@ class FeedPositions:
         row = _decode(self._decrypt(b"row", text), _FeedRow)
         return None if row is None else (row.seq, row.epoch)
 
-    def seal(self, purpose: bytes, position: object) -> str:
+    def encrypt_value(self, purpose: bytes, position: object) -> str:
         """Encrypt a position of another kind; returns hex digits."""
         return self._encrypt(purpose, _encode(position), _PADDING)
 
     def decrypt_value(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
-        """Decrypt a value that `seal` encrypted for this purpose. Return None if it is invalid."""
+        """Decrypt a value that `encrypt_value` encrypted for this purpose. Return None if it is invalid."""
         return _decode(self._decrypt(purpose, text), shape)
 
     def _encrypt(self, purpose: bytes, data: bytes, block: int) -> str:

@@ -72,7 +72,9 @@ class ChunkAccess:
         rest = [name for name in ids if name not in found]
         return found | await bridge.run(self._uploaded.held, owner, rest) if rest else found
 
-    async def record_uploads(self, owner: bytes, access: Access, ids: Collection[bytes]) -> set[bytes]:
+    async def record_uploads(
+        self, owner: bytes, access: Access, ids: Collection[bytes]
+    ) -> set[bytes]:
         """Record which caller uploaded chunks that are now stored. Durable on return.
 
         Returns the chunks that the same caller is known to have uploaded before.

@@ -96,7 +96,9 @@ class Invitation:
             del self._secrets[next(iter(self._secrets))]
         return name, reply
 
-    def decrypt_message(self, exchange: str, sealed: bytes, now: float) -> tuple[SharedSecret, bytes]:
+    def decrypt_message(
+        self, exchange: str, sealed: bytes, now: float
+    ) -> tuple[SharedSecret, bytes]:
         """Return the secret of an exchange, and the plaintext that the guest encrypted with it.
 
         Raises:

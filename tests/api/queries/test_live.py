@@ -417,7 +417,9 @@ async def test_client_that_applies_each_event_ends_with_the_query_result(
                 await change(here, chance)
             if chance.random() < 0.02:
                 given_up += 1
-                here.node.files.live_query_views.close_expired(before=here.node.repository.head.seq)
+                here.node.files.live_query_views.close_expired(
+                    before=here.node.repository.head.seq
+                )
             await chance.choice(replicas).hear()
         async with here.client() as client:
             asked = {"path": "/in", "type": "file", "size": {"min": 3}}

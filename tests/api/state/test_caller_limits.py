@@ -148,7 +148,11 @@ def test_rate_limiter_evicts_the_least_recently_used_name() -> None:
 
 def test_one_caller_leaves_half_of_the_budget_to_the_others() -> None:
     budget = MemoryBudget(1000)
-    with budget.new_reservation(b"a") as first, budget.new_reservation(b"a") as second, budget.new_reservation(b"b") as other:
+    with (
+        budget.new_reservation(b"a") as first,
+        budget.new_reservation(b"a") as second,
+        budget.new_reservation(b"b") as other,
+    ):
         first.reserve(300)
         second.reserve(200)
         assert not second.try_reserve(1)
