@@ -141,7 +141,7 @@ class MemoryStore:
             for name, chunk in ((name, self._chunks[name]) for name in names)
         ]
 
-    def objection(self) -> None:
+    def removal_blocker(self) -> None:
         pass
 
     def sweep(

@@ -235,7 +235,7 @@ class _CollectionRun:
 
     def dry_run_report(self) -> CollectionResult:
         """Report the garbage without changing anything."""
-        self._held_back = self._store.objection()
+        self._held_back = self._store.removal_blocker()
         self._mark()
         if self._marking.damage:
             return self._report(CompactionResult())
@@ -247,7 +247,7 @@ class _CollectionRun:
 
     def collect(self) -> CollectionResult:
         """Mark, sweep and compact."""
-        self._held_back = self._store.objection()
+        self._held_back = self._store.removal_blocker()
         if self._held_back is not None:
             return self._report(CompactionResult())
         self._mark()

@@ -203,7 +203,7 @@ class Chunks(Records):
         """See the contract."""
         return self._claim.held_back
 
-    def objection(self) -> str | None:
+    def removal_blocker(self) -> str | None:
         """See the contract."""
         return self._claim.objection()
 

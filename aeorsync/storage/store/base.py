@@ -187,7 +187,7 @@ class Store(Protocol):
     def held_back(self) -> str | None:
         """A warning about another copy of this store that uses the same location, or None.
 
-        The warning says what to do. Until that is done, `objection` blocks all removals. Never
+        The warning says what to do. Until that is done, `removal_blocker` blocks all removals. Never
         blocks.
         """
 
@@ -317,7 +317,7 @@ class Store(Protocol):
     def places(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
         """Return durable chunks in storage order, after ``after``. A page may scan all rows."""
 
-    def objection(self) -> str | None:
+    def removal_blocker(self) -> str | None:
         """Return the reason why nothing may be removed now, or None if garbage may be removed.
 
         The chunk location may be in use by a copy of this store, or may be missing.

@@ -234,7 +234,7 @@ class EmbeddedStore(Records):
             for name in (*places, *absent):
                 write_note(db, LOST.space, name.hex(), b"")
 
-    def objection(self) -> str | None:
+    def removal_blocker(self) -> str | None:
         return None if is_garbage(self._packs.place()) else _AWAY
 
     def node(self, name: bytes, _: Collection[bytes] = ()) -> bytes:

@@ -53,7 +53,7 @@ def test_process_starts_without_the_bucket_and_reports_why_it_cannot_delete(
 ) -> None:
     store = place.start()
     with patch.object(Calls, "list", side_effect=UnavailableError("the clock is wrong")):
-        assert store.objection() == "the clock is wrong"
+        assert store.removal_blocker() == "the clock is wrong"
         place.start()
 
 
@@ -146,7 +146,7 @@ def test_processes_and_restarts_of_one_node_are_not_treated_as_copies(
     for _ in range(2):
         stores = [real, place.start(), place.start()]
         mark_again(*stores)
-        assert [store.objection() for store in stores] == [None] * 3
+        assert [store.removal_blocker() for store in stores] == [None] * 3
         stores[1].close()
     throw_away(real)
     assert place.objects() == set()
@@ -162,7 +162,7 @@ def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
     assert "another copy of this node's database" in found.held_back
     assert other.store.missing([LARGE.id]) == set()
     throw_away(other.store)
-    assert (marks(place), real.objection(), has_all(real, LARGE)) == (before, None, True)
+    assert (marks(place), real.removal_blocker(), has_all(real, LARGE)) == (before, None, True)
 
 
 def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
@@ -170,25 +170,25 @@ def test_a_copy_removes_nothing_while_the_real_database_is_stopped(
 ) -> None:
     real.close()
     before, other = marks(place), place.start(copy(place))
-    assert "may be a copy" in other.objection()
+    assert "may be a copy" in other.removal_blocker()
     throw_away(other)
     mark_again(other)
     assert marks(place) == before
     back = place.start()
-    assert (back.objection(), has_all(back, LARGE)) == (None, True)
+    assert (back.removal_blocker(), has_all(back, LARGE)) == (None, True)
 
 
 @pytest.mark.usefixtures("real")
 def test_copy_takes_over_once_the_listed_marks_are_deleted(place: Place) -> None:
     other = place.start(copied := copy(place))
-    remove_marks(place, other.objection())
-    assert other.objection() is None
+    remove_marks(place, other.removal_blocker())
+    assert other.removal_blocker() is None
     mark_again(other)
     other.close()
     again = place.start(copied)
-    assert again.objection() is None
-    assert place.start().objection() is not None
-    assert again.objection() is None
+    assert again.removal_blocker() is None
+    assert place.start().removal_blocker() is not None
+    assert again.removal_blocker() is None
 
 
 def test_a_database_that_moves_under_a_running_process_is_no_copy(
@@ -196,10 +196,10 @@ def test_a_database_that_moves_under_a_running_process_is_no_copy(
 ) -> None:
     monkeypatch.setattr(Postgres, "address", lambda _: ("db2.example", ""))
     monkeypatch.setattr(claim, "_ASK", claim._ASK.replace("extract(epoch from", "'again' || (", 1))
-    assert "may be a copy" in place.start().objection()
-    assert real.objection() is None
+    assert "may be a copy" in place.start().removal_blocker()
+    assert real.removal_blocker() is None
     mark_again(real)
-    assert place.start().objection() is None
+    assert place.start().removal_blocker() is None
 
 
 @pytest.mark.parametrize(
@@ -227,14 +227,14 @@ def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
         mark_again(store)
         assert "another copy" in store.held_back  # without another request to the bucket
     for store in (real, other):
-        assert "another copy" in store.objection()
+        assert "another copy" in store.removal_blocker()
         throw_away(store)
     assert place.objects()
     other.close()
     mark_again(real)
     assert "another copy" in real.held_back
     remove_marks(place, real.held_back)
-    assert real.objection() is None
+    assert real.removal_blocker() is None
     mark_again(real)
     assert real.held_back is None
 
@@ -243,7 +243,7 @@ def test_indistinguishable_copies_delete_nothing_until_marks_are_removed(
 def test_database_stopped_while_a_copy_ran_keeps_its_files(place: Place) -> None:
     mark_again(other := place.start(twin(place)))
     stopped = place.start()
-    assert stopped.objection() is not None
+    assert stopped.removal_blocker() is not None
     throw_away(other)
     assert has_all(stopped, LARGE)
 
@@ -268,7 +268,7 @@ def test_a_store_of_the_first_format_opens_and_gets_its_mark(place: Place) -> No
     place.db.execute("UPDATE format SET version = 1")
     place.bucket.delete(list(marks(place)))
     store = place.start()
-    assert (len(marks(place)), store.objection(), has_all(store, LARGE)) == (1, None, True)
+    assert (len(marks(place)), store.removal_blocker(), has_all(store, LARGE)) == (1, None, True)
 
 
 def test_mark_is_due_once_per_hour(real: SharedStore) -> None:

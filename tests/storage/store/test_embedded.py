@@ -158,9 +158,9 @@ def test_temporarily_missing_disk_loses_no_chunks(tmp_path: Path) -> None:
         for call in (store.chunks, store.quarantine):
             with pytest.raises(UnavailableError, match="mounted"):
                 call([A.id])
-        assert "mounted" in store.objection()
+        assert "mounted" in store.removal_blocker()
         mount(tmp_path)
-        assert (has_all(store, A), LOST.all(store), store.objection()) == (True, {}, None)
+        assert (has_all(store, A), LOST.all(store), store.removal_blocker()) == (True, {}, None)
 
 
 def test_unmount_during_compaction_loses_no_chunks(tmp_path: Path) -> None:
