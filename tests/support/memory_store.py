@@ -64,7 +64,7 @@ class MemoryStore:
     def begin_run(self) -> None:
         self.epochs = begin_epoch(self, self._head.seq)
 
-    def learn(self) -> bool:
+    def refresh_head(self) -> bool:
         return False
 
     def turn(self) -> AbstractContextManager[None]:

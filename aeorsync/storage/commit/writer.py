@@ -107,7 +107,7 @@ class KnowledgeTracker:
                 self._learnt = _LEARNT.read(self._store) or {}
                 self._minted = {int(name, 16): n for name, n in _MINTED.all(self._store).items()}
                 # The records may refer to commits that this process has not seen yet.
-                self._store.learn()
+                self._store.refresh_head()
                 self._answered = doubts
             yield
 
@@ -262,7 +262,7 @@ class Writer:
 
         Blocking. Raises `UnavailableError` if the store does not respond.
         """
-        self._store.learn()
+        self._store.refresh_head()
         if not self._is_caught_up():
             with self._notify_lock:
                 # The writer thread is about to announce its latest commit.

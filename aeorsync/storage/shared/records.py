@@ -228,7 +228,7 @@ class MovableRecords:
         """See the contract."""
         raise NotImplementedError
 
-    def learn(self) -> bool:
+    def refresh_head(self) -> bool:
         """See the contract."""
         raise NotImplementedError
 
@@ -269,7 +269,7 @@ class MovableRecords:
         # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace(db, metadata))
         self.forget_head()
-        self.learn()
+        self.refresh_head()
 
 
 def _replace(db: Db, metadata: Metadata) -> None:

@@ -220,7 +220,7 @@ class SharedStore(MovableRecords, Chunks):
         """Forget the cached head, because the database contents were replaced."""
         self._newest = self._newest._replace(number=-1, epoch=0)
 
-    def learn(self) -> bool:
+    def refresh_head(self) -> bool:
         """See the contract."""
         known, ask = self._newest.number, self._postgres.rows
         self._adopt(self._find_newest(ask), ask)

@@ -212,7 +212,7 @@ class Store(Protocol):
     def head(self) -> Head:
         """Return the current head, as far as this process knows."""
 
-    def learn(self) -> bool:
+    def refresh_head(self) -> bool:
         """Load the newest head, and return whether it has changed."""
 
     def turn(self) -> AbstractContextManager[None]:

@@ -87,7 +87,7 @@ class Records:
     def begin_run(self) -> None:
         self.epochs = begin_epoch(self, self._head.seq)
 
-    def learn(self) -> bool:
+    def refresh_head(self) -> bool:
         return False
 
     def changes(self, after: int, limit: int) -> list[Change]:

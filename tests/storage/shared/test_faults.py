@@ -162,9 +162,9 @@ def test_incarnation_started_across_a_reconnect_is_not_continued(place: Place) -
 def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) -> None:
     one, other = place.open(), place.open()
     for number in range(3):
-        one.learn()
+        one.refresh_head()
         commit(one, b"%d" % number)
-    assert other.learn()
+    assert other.refresh_head()
     # As after a failover to a standby that was behind.
     cut_all(place)
     place.db.execute("DELETE FROM heads WHERE number = (SELECT max(number) FROM heads)")
@@ -174,7 +174,7 @@ def test_a_process_notices_that_the_database_lost_commits_it_knew(place: Place) 
     assert fresh.head().seq == other.head().seq
     for store in (one, other):
         with pytest.raises(UnavailableError, match="lost"):
-            store.learn()
+            store.refresh_head()
         assert store.has_lost
     assert not fresh.has_lost
 
