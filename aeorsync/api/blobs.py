@@ -221,7 +221,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     query = Query.from_call(call)
     coming = call.request.headers.get(COMING, "")
     if coming.isdecimal() and len(coming) <= _DIGITS:
-        await bridge.run(call.node.repository.store.room.require, int(coming))
+        await bridge.run(call.node.repository.store.disk_space.require, int(coming))
     # Another process may get the request that commits them.
     flushes = not query.flag("volatile") or call.node.repository.store.is_shared
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
@@ -417,7 +417,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     check_body(headers)
     body, share, chunker = UploadBody(call, headers), call.memory, Chunker()
     _check_stretch_size(body.size)
-    await bridge.run(call.node.repository.store.room.require, body.size)
+    await bridge.run(call.node.repository.store.disk_space.require, body.size)
     share.reserve(UPLOAD_COST)
     names: list[str] = []
     size = 0

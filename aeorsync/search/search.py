@@ -185,7 +185,7 @@ class Search:
 
     async def _step(self) -> bool:
         """Do one step, then pause; return whether there is more to do."""
-        if not self._repository.store.room.spare():
+        if not self._repository.store.disk_space.spare():
             # Files take priority. Deleting the index frees no space while the index is open.
             await bridge.run(self._worker.stop)
             await asyncio.sleep(_IDLE_TIMEOUT_S)

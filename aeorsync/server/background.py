@@ -204,7 +204,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
         last_check_ms = node.wall.now_ms()
         began = last_trim = node.wall.monotonic()
         disk_full = _GcTrigger(
-            node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.room.is_pressed
+            node, GC_DISK_FULL_SCHEDULE_ID, lambda: node.repository.store.disk_space.is_pressed
         )
         surplus = _GcTrigger(
             node,
@@ -213,7 +213,7 @@ def scheduler_loop(node: Node, poll_s: float = _POLL_S) -> Callable[[], Awaitabl
             _MAX_SURPLUS_GC_PAUSE_S,
         )
         while True:
-            await bridge.run(node.repository.store.room.keep)
+            await bridge.run(node.repository.store.disk_space.keep)
             await disk_full.submit_if_due()
             await surplus.submit_if_due()
             await asyncio.sleep(poll_s)

@@ -41,7 +41,7 @@ class MemoryStore:
     epochs: list[tuple[int, int]]
 
     def __init__(self, head: Head, wall: WallClock | None = None) -> None:
-        self.room = StorageSpace()
+        self.disk_space = StorageSpace()
         self.pins = Pins()
         self._lock = threading.Lock()
         self._head = head

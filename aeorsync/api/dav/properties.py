@@ -147,7 +147,7 @@ class PropertySerializer:
     @cached_property
     def _disk(self) -> tuple[int, int]:
         """The free and the used bytes of the disk."""
-        room = self._node.repository.store.room
+        room = self._node.repository.store.disk_space
         free = room.spare()
         return free, max(0, room.total() - free)
 

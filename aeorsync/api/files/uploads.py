@@ -290,7 +290,7 @@ async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, si
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
     operation = _operation(call, request, around, lambda: NO_CONTENT, "")
     try:
-        await bridge.run(call.node.repository.store.room.require, size)
+        await bridge.run(call.node.repository.store.disk_space.require, size)
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
     except AeorError:
         # If the request is a retry, the obstacle may be the file that it already stored.

@@ -245,7 +245,7 @@ async def import_(call: Call) -> Json[ImportReply]:
 
 async def _receive(call: Call, path: Path) -> None:
     """Write the body to a file."""
-    room = call.node.repository.store.room
+    room = call.node.repository.store.disk_space
     call.memory.reserve(2 * _PIECE)
     length = call.request.headers.get("content-length", "")
     await bridge.run(room.require, int(length) if length.isdecimal() else 0)

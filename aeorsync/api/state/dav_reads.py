@@ -47,7 +47,7 @@ class DavReads:
         self.pending.discard(self._committed)
         batch = self.pending.batch()
         # The last space of a full disk is for deletions and garbage collection.
-        if not batch or not await bridge.run(self._repository.store.room.spare):
+        if not batch or not await bridge.run(self._repository.store.disk_space.spare):
             return
         try:
             await bridge.await_result(self._repository.commit(partial(save_batch, batch)))

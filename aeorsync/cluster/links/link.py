@@ -397,7 +397,7 @@ class FullPullTimer:
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(rest, SPACE_CHECK_S) if awaited else rest):
                     await news.wait()
-            if awaited and await bridge.run(self._repository.store.room.spare) >= awaited:
+            if awaited and await bridge.run(self._repository.store.disk_space.spare) >= awaited:
                 self._last_at, self._intervals = -self._interval_s(), 1
 
     def postpone(self) -> None:

@@ -146,7 +146,7 @@ class SpaceCheck:
 
         ``wanted`` has the size of each chunk that the files lack.
         """
-        spare = self._repository.store.room.spare()
+        spare = self._repository.store.disk_space.spare()
         self.are_ours = False
         if sum(wanted.values()) <= spare and self._refused.isdisjoint(contents):
             return {}
@@ -162,7 +162,7 @@ class SpaceCheck:
             self.awaited = min(self.awaited or need, need)
             # Garbage and old versions may be using the space, as when a client's upload is
             # rejected.
-            self._repository.store.room.is_pressed = True
+            self._repository.store.disk_space.is_pressed = True
         return found
 
     def reject_incomplete(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:

@@ -150,7 +150,7 @@ class Collector:
         if not self._turn.acquire(blocking=False):
             raise BusyError("a garbage collection is under way; wait until it has ended")
         try:
-            now_ms, disk_space = self._wall.now_ms(), self._repository.store.room
+            now_ms, disk_space = self._wall.now_ms(), self._repository.store.disk_space
             is_limited = self._repository.placement.is_limited
             before, garbage = now_ms - GRACE_MS, PACK_GARBAGE
             if deleted or disk_space.is_short:

@@ -110,7 +110,7 @@ def plan_eviction(
 
     Raises `CorruptError` if the current tree is damaged.
     """
-    disk_space = repository.store.room
+    disk_space = repository.store.disk_space
     total, held = disk_space.total(), repository.store.sizes().chunk_bytes
     lacking = total // _FREE_PART - disk_space.spare() if disk_space.is_short else 0
     if held <= total // PART and lacking <= 0:
@@ -244,7 +244,7 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
 def describe(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _Report(), []
-    disk_space = repository.store.room
+    disk_space = repository.store.disk_space
     is_full = disk_space.spare() < disk_space.total() // _FREE_PART
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(

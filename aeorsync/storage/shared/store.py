@@ -91,7 +91,7 @@ class SharedStore(MovableRecords, Chunks):
         """
         self._wall = wall
         self._closed = closed
-        self.room = StorageSpace()
+        self.disk_space = StorageSpace()
         self.pins = SharedPins(self._waiting_nodes)
         self._processes = Processes()
         self._turn = threading.RLock()

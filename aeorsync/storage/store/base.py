@@ -202,7 +202,7 @@ class Store(Protocol):
         """Start using the store and begin a new epoch. Must be the first call."""
 
     @property
-    def room(self) -> StorageSpace:
+    def disk_space(self) -> StorageSpace:
         """The free disk space available for new files."""
 
     @property

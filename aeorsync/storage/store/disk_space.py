@@ -193,7 +193,7 @@ class DiskSpace(StorageSpace):
 
 class _HasSpace(Protocol):
     @property
-    def room(self) -> StorageSpace: ...
+    def disk_space(self) -> StorageSpace: ...
 
 
 S = TypeVar("S", bound=_HasSpace)
@@ -204,7 +204,7 @@ def may_use_reserve(method: Callable[Concatenate[S, P], T]) -> Callable[Concaten
 
     @wraps(method)
     def call(self: S, /, *args: P.args, **options: P.kwargs) -> T:
-        return self.room.lend(lambda: method(self, *args, **options))
+        return self.disk_space.lend(lambda: method(self, *args, **options))
 
     return call
 

@@ -89,22 +89,22 @@ class EmbeddedStore(Records):
         with ExitStack() as undo:
             self._lock = FolderLock(folder)
             undo.callback(self._lock.release)
-            self.room = DiskSpace(folder, self._wall)
+            self.disk_space = DiskSpace(folder, self._wall)
             origin.require_own_log(self._file)
-            self.room.last = partial(cut_tails_offline, folder)
-            self._database = self.room.lend(partial(Database, self._file))
+            self.disk_space.last = partial(cut_tails_offline, folder)
+            self._database = self.disk_space.lend(partial(Database, self._file))
             undo.callback(self._database.close)
-            self.room.relief = self._database.checkpoint_wal
+            self.disk_space.relief = self._database.checkpoint_wal
             self._packs = Packs(folder / "packs", *(END.read(self) or (0, 0)))
-            self.room.last = partial(cut_tails, self._packs, self._database.rows)
-            self._head = self.room.lend(lambda: self._read_head(first_head))
-            self.room.lend(self._reconcile_packs)
-            self.room.lend(lambda: origin.begin(self, folder))
+            self.disk_space.last = partial(cut_tails, self._packs, self._database.rows)
+            self._head = self.disk_space.lend(lambda: self._read_head(first_head))
+            self.disk_space.lend(self._reconcile_packs)
+            self.disk_space.lend(lambda: origin.begin(self, folder))
             origin.mark_log(self._database, self._file)
             kept = KEPT.read(self)
             undo.pop_all()
         self._kept = -1 if kept is None else kept
-        self._pending = Pending(self._packs, self._wall, self.room)
+        self._pending = Pending(self._packs, self._wall, self.disk_space)
         self._touched: dict[bytes, int] = {}
         self._unwritten: dict[bytes, int] = {}  # touches that failed to write; used by `sweep`
         self._touched_lock = threading.Lock()
@@ -166,7 +166,7 @@ class EmbeddedStore(Records):
         return unknown
 
     def let_go(self, ids: Collection[bytes]) -> None:
-        self.room.is_pressed = True
+        self.disk_space.is_pressed = True
         with self._touched_lock:
             # Just too old for garbage collection to spare, but too recent for `touch` to update.
             self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
@@ -292,14 +292,14 @@ class EmbeddedStore(Records):
             self._database,
             self._packs,
             self._pending.sync_packs,
-            self.room,
+            self.disk_space,
             self._mark_lost,
             self._spared_packs,
         )
         if dry_run:
             return compaction.estimate(garbage)
         with suppress(UnavailableError):  # on a full disk, these packs are only spared
-            self.room.lend(self._index_returned_packs)
+            self.disk_space.lend(self._index_returned_packs)
         compaction.seal(garbage)
         self.flush()
         with self._database.write_lock, self._pending.put_lock:
@@ -383,7 +383,7 @@ class EmbeddedStore(Records):
                 origin.unmark_log(self._database, self._file)
         finally:
             self._database.close()
-            self.room.save()
+            self.disk_space.save()
             self._packs.close()
             self._lock.release()
 

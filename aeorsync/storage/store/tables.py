@@ -75,7 +75,7 @@ class Records:
     is_shared = False
     held_back = None
     epochs: list[tuple[int, int]]
-    room: DiskSpace
+    disk_space: DiskSpace
     _database: Database
     _head: Head
     _kept: int

@@ -218,7 +218,7 @@ def passing(
 
     node, looks = call.here.node, Mock()
     monkeypatch.setattr(resources, "release_memory", Mock())  # slow with the objects of all tests
-    monkeypatch.setattr(type(node.repository.store.room), "keep", looks)
+    monkeypatch.setattr(type(node.repository.store.disk_space), "keep", looks)
     keeping = loop.get_loop().create_task(scheduler_loop(node, 0.002)())
     call.run(pass_ms(0))
     yield pass_ms
@@ -242,7 +242,7 @@ async def test_low_disk_space_triggers_gc_with_increasing_backoff(
 ) -> None:
     counts = []
     for _ in range(18):
-        call.repository.store.room.is_pressed = True
+        call.repository.store.disk_space.is_pressed = True
         counts.append((await passing(120_000)).count(GC_DISK_FULL_SCHEDULE_ID))
     assert (counts[0], counts[-1]) in {(1, 3), (1, 4)}
 

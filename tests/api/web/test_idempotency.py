@@ -274,7 +274,7 @@ def test_stored_upload_is_replayed_on_a_full_or_read_only_node(
     body = random.Random(1).randbytes(3_000_000)
     first = again(call, "PUT", "/files/a", content=body)
     if trouble == "full":
-        room = call.repository.store.room
+        room = call.repository.store.disk_space
         monkeypatch.setattr(room, "_spare", lambda _: 0)
         monkeypatch.setattr(room, "_credit", 0)
     else:

@@ -273,7 +273,7 @@ async def test_file_that_does_not_fit_is_downloaded_once_there_is_free_space(
 ) -> None:
     monkeypatch.setattr(link_module, "SPACE_CHECK_S", 0.01)
     put_large(peer.repository, "/big", noise(MIB))
-    room = ours.store.room = SmallRoom(MIB // 3)
+    room = ours.store.disk_space = SmallRoom(MIB // 3)
     async with linked(ours, peer) as link:
         await until(lambda: link.peer_state().awaited_bytes == MIB)
         assert "no room" in status(link).last_error

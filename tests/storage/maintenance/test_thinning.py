@@ -48,7 +48,7 @@ def test_oldest_versions_are_evicted_but_stay_listed(
     if has_snapshot:
         snapshot(node, "monday")
         clock.now += GRACE_MS
-    node.store.room = disk  # type: ignore[misc]
+    node.store.disk_space = disk  # type: ignore[misc]
     Collector(node, clock).run()
     assert [body for body in TEXTS if chunk_id(body) in held(node)] == stays
     assert get(node, "/f") == TEXTS[-1]
@@ -67,6 +67,6 @@ def test_on_a_full_disk_garbage_goes_before_history(
     node.store_small(Random(9).randbytes(3 * SIZE))  # an upload that was never committed
     node.store.flush()
     clock.now += age_ms
-    node.store.room = Disk(size=40 * SIZE, free=0)  # type: ignore[misc]
+    node.store.disk_space = Disk(size=40 * SIZE, free=0)  # type: ignore[misc]
     collector.run()
     assert [body for body in TEXTS if chunk_id(body) in held(node)] == TEXTS

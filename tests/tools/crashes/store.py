@@ -329,7 +329,7 @@ def _collect_on_a_full_disk(wall: FakeClock) -> Act:
     """Packs are copied in small steps, and cut behind what is left after each."""
 
     def collect(repository: Repository) -> None:
-        room = repository.store.room
+        room = repository.store.disk_space
         with patch.object(room, "spare", lambda: 0), patch.object(room, "step", lambda: 3000):
             Collector(repository, wall).run()
 
