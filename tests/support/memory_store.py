@@ -89,7 +89,7 @@ class MemoryStore:
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
         return self.touch(ids)
 
-    def let_go(self, ids: Collection[bytes]) -> None:
+    def release_chunks(self, ids: Collection[bytes]) -> None:
         with self._lock:
             self._touched.update(dict.fromkeys(ids, self._wall.now_ms() - SHORT_MS - 1))
 

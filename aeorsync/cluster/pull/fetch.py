@@ -172,7 +172,7 @@ class SpaceCheck:
         """
         given_up = {c for c in contents if c not in self._ours and self._space_needed(c)}
         self._refused |= given_up
-        self._repository.store.let_go(wanted)
+        self._repository.store.release_chunks(wanted)
         return bool(given_up)
 
     def _space_needed(self, content: Content) -> int:

@@ -151,7 +151,7 @@ class Chunks(Records):
             self.flush()
         return unknown
 
-    def let_go(self, ids: Collection[bytes]) -> None:
+    def release_chunks(self, ids: Collection[bytes]) -> None:
         """See the contract."""
         self._touch(list(ids), self._wall.now_ms() - SHORT_MS - 1)
 

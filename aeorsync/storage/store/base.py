@@ -254,7 +254,7 @@ class Store(Protocol):
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
         """Like `touch`, but also make the stored chunks and their touch times durable."""
 
-    def let_go(self, ids: Collection[bytes]) -> None:
+    def release_chunks(self, ids: Collection[bytes]) -> None:
         """Allow garbage collection to remove these chunks immediately if no file uses them.
 
         A pull calls this for a partly downloaded file that does not fit on the disk.

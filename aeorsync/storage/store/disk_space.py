@@ -57,7 +57,7 @@ class StorageSpace:
 
     def __init__(self) -> None:
         # Whether a write or file was rejected for lack of space, or chunks were released with
-        # `Store.let_go`, since the last garbage collection.
+        # `Store.release_chunks`, since the last garbage collection.
         self.is_pressed = False
 
     def spare(self) -> int:

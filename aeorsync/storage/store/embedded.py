@@ -165,7 +165,7 @@ class EmbeddedStore(Records):
                 pass
         return unknown
 
-    def let_go(self, ids: Collection[bytes]) -> None:
+    def release_chunks(self, ids: Collection[bytes]) -> None:
         self.disk_space.is_pressed = True
         with self._touched_lock:
             # Just too old for garbage collection to spare, but too recent for `touch` to update.
