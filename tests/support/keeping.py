@@ -30,5 +30,5 @@ class Keeps:
     def share(self, key: bytes) -> None:
         del key
 
-    def owe(self) -> None:
+    def mark_content_missing(self) -> None:
         self.owes = True

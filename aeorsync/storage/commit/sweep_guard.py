@@ -130,7 +130,7 @@ class SweepGuard:
         for content in replaced:
             self.touch([content])
         if not self.touch(named):
-            placement.owe()
+            placement.mark_content_missing()
 
 
 def _files(entry: Entry | None) -> dict[Content, bool]:

@@ -52,7 +52,7 @@ class ContentPlacement(Protocol):
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
         """Return the nodes that store a file, owner first, or None if all nodes do."""
 
-    def owe(self) -> None:
+    def mark_content_missing(self) -> None:
         """Durably record that content that belongs on this node is missing."""
 
 
@@ -78,7 +78,7 @@ class FullPlacement:
         """See `ContentPlacement`."""
         del path
 
-    def owe(self) -> None:
+    def mark_content_missing(self) -> None:
         """See `ContentPlacement`."""
 
 

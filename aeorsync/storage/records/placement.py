@@ -61,7 +61,7 @@ class Placement:
         self._owed = _OWED.read(repository)
         self.has_lost = MISSING.read(repository) is not None  # see `ContentPlacement`
         if self.has_lost:
-            self.owe()
+            self.mark_content_missing()
         # The `digest` from when this node last had all its assigned content; empty if that was all
         # content. It is set to a different value once the placement has changed and content was
         # skipped.
@@ -114,12 +114,12 @@ class Placement:
 
     @property
     def owed(self) -> bytes | None:
-        """A token for the last call of `owe`; None if no content is missing."""
-        if self._repository.store.is_shared:  # other processes also call `owe`
+        """A token for the last call of `mark_content_missing`; None if no content is missing."""
+        if self._repository.store.is_shared:  # other processes also call `mark_content_missing`
             self._owed = _OWED.read(self._repository)
         return self._owed
 
-    def owe(self) -> None:
+    def mark_content_missing(self) -> None:
         """See `ContentPlacement`."""
         owed = b"%d" % randomness.bits(64)
         _OWED.write(self._repository, owed)
@@ -128,7 +128,7 @@ class Placement:
     def pay(self, owed: bytes | None) -> None:
         """Record that no content is missing, unless `owed` has changed in the meantime.
 
-        Call this method in the writer thread, so that no commit calls `owe` concurrently.
+        Call this method in the writer thread, so that no commit calls `mark_content_missing` concurrently.
         """
         if owed is not None and owed == self.owed:
             MISSING.remove(self._repository)

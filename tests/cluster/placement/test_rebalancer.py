@@ -125,7 +125,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
         written.append(ours.commit(lambda draft: put_file(draft, parse("/d/a"), file)))
 
     def owe_slowly() -> None:
-        Placement.owe(placement)
+        Placement.mark_content_missing(placement)
         is_noted.set()
         while not (writer.waiting or has_looked.wait(0.01)):
             pass
@@ -139,10 +139,10 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
         set_note(space, name, value)
 
     if when == "as it ends":
-        placement.owe()
+        placement.mark_content_missing()
         monkeypatch.setattr(ours, "set_note", write_first)
     else:
-        monkeypatch.setattr(placement, "owe", owe_slowly)
+        monkeypatch.setattr(placement, "mark_content_missing", owe_slowly)
         write()
         assert is_noted.wait(30)
     try:

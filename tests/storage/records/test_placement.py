@@ -14,10 +14,10 @@ def test_owed_content_is_shared_between_processes_and_no_later_mark_is_lost(
     monkeypatch.setattr(MemoryStore, "is_shared", True)
     repository = memory_repository()
     caretaker, other = (Placement(repository, Policies(repository)) for _ in range(2))
-    other.owe()
+    other.mark_content_missing()
     assert caretaker.owes
     before = caretaker.owed
-    other.owe()
+    other.mark_content_missing()
     caretaker.pay(before)
     assert caretaker.owes
     caretaker.pay(caretaker.owed)
