@@ -12,7 +12,7 @@ class Keeps:
     elsewhere: tuple[bytes, ...] = (b"away",)
     is_limited: bool = True
     digest: str = "one"
-    owes: bool = False
+    has_missing_content: bool = False
     is_leaving: bool = False
     has_lost: bool = False
     nodes: tuple[int, ...] = field(default=(2, 3))
@@ -31,4 +31,4 @@ class Keeps:
         del key
 
     def mark_content_missing(self) -> None:
-        self.owes = True
+        self.has_missing_content = True

@@ -88,7 +88,9 @@ def render(
         *_store_families(counters.store_sizes(repository, wall), entries),
         *_placement_families(facts.moves, repository),
         *_search_families(facts.search),
-        _gauge("room_bytes", "Bytes still available for files.", repository.store.disk_space.spare()),
+        _gauge(
+            "room_bytes", "Bytes still available for files.", repository.store.disk_space.spare()
+        ),
         *_counter_families(counters),
     )
     return generate_latest(_StaticCollector(families))

@@ -220,7 +220,7 @@ class Holdings:
     def complete_trees(self, trees: Sequence[str]) -> list[int]:
         """Return the indexes of the hex roots whose trees are complete on this node."""
         known = set(COMPLETE.all(self.repository))
-        if not self._placement.owes:
+        if not self._placement.has_missing_content:
             known.add(self.repository.head.root.hex())
         return [at for at, root in enumerate(trees) if root in known]
 

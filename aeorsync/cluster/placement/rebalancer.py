@@ -149,7 +149,7 @@ class Rebalancer:
 
     def _read_placement_state(self) -> tuple[tuple[str, str], bool]:
         """Return the placement digests, and whether content is known to be owed. Blocking."""
-        return self._placement.begin(), self._placement.owes
+        return self._placement.begin(), self._placement.has_missing_content
 
     def _note_failed(self) -> bool:
         """Update the set of nodes that are offline for too long; return whether it changed."""
@@ -306,4 +306,4 @@ class HistoryFetcher:
 
     def _is_overtaken(self, digest: str) -> bool:
         """Return whether a current file may be missing. Blocking."""
-        return self._placement.owes or self._placement.digest != digest
+        return self._placement.has_missing_content or self._placement.digest != digest

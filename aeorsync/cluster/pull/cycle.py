@@ -283,7 +283,9 @@ async def apply(context: PeerContext, news: list[IncomingEntry]) -> MergeCounts:
     placement = context.repository.placement
     left_out = [item.key for item in news if item.elsewhere]
     if left_out and await bridge.run(lambda: [*filter(placement.keeps, left_out)]):
-        await bridge.await_result(context.repository.commit(lambda _: placement.mark_content_missing()))
+        await bridge.await_result(
+            context.repository.commit(lambda _: placement.mark_content_missing())
+        )
     return applied
 
 

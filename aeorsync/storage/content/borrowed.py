@@ -32,7 +32,7 @@ class ContentPlacement(Protocol):
         """A short string that changes whenever the assignment of content to nodes changes."""
 
     @property
-    def owes(self) -> bool:
+    def has_missing_content(self) -> bool:
         """Whether content may still be missing.
 
         This is the case if content was missing when an entry was accepted, or if the last limit
@@ -61,7 +61,7 @@ class FullPlacement:
 
     is_limited = False
     digest = ""
-    owes = False
+    has_missing_content = False
     has_lost = False
 
     def keeps(self, key: bytes) -> bool:

@@ -107,7 +107,7 @@ class Placement:
         return self.share(key) is not None
 
     @property
-    def owes(self) -> bool:
+    def has_missing_content(self) -> bool:
         """See `ContentPlacement`."""
         is_lifted = bool(self.whole_as) and not self.is_limited
         return self.owed is not None or is_lifted
@@ -128,7 +128,8 @@ class Placement:
     def pay(self, owed: bytes | None) -> None:
         """Record that no content is missing, unless `owed` has changed in the meantime.
 
-        Call this method in the writer thread, so that no commit calls `mark_content_missing` concurrently.
+        Call this method in the writer thread, so that no commit calls `mark_content_missing`
+        concurrently.
         """
         if owed is not None and owed == self.owed:
             MISSING.remove(self._repository)

@@ -187,8 +187,8 @@ class Store(Protocol):
     def held_back(self) -> str | None:
         """A warning about another copy of this store that uses the same location, or None.
 
-        The warning says what to do. Until that is done, `removal_blocker` blocks all removals. Never
-        blocks.
+        The warning says what to do. Until that is done, `removal_blocker` blocks all removals.
+        Never blocks.
         """
 
     @property

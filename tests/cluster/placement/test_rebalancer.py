@@ -28,11 +28,11 @@ from tests.tools.simulation.placed import FOLDER, PlacedNode
 async def test_files_are_fetched_again_when_the_copy_limit_is_removed(it: Story) -> None:
     assert await it.drops()
     it.writer.repository.policies.remove(FOLDER).result(0)
-    assert it.writer.placement.owes
+    assert it.writer.placement.has_missing_content
     it.writer.restart()
     assert await it.writer.keeper.rebalance()
     assert it.writer.holds(it.content)
-    assert not it.writer.placement.owes
+    assert not it.writer.placement.has_missing_content
 
 
 async def test_copy_made_on_a_node_without_the_content_reaches_its_holders(
@@ -59,12 +59,12 @@ async def test_entry_received_without_content_stays_owed_until_fetched(
     it.writer.repository.commit(lambda draft: copy(draft, it.path, folder)).result(0)
     await it.run.cycle(taker, it.writer)
     assert taker.entry(to_key(f"{folder}/{name}"))
-    assert taker.placement.owes
+    assert taker.placement.has_missing_content
     assert not await taker.keeper.rebalance()
     it.run.apart.clear()
     assert await taker.keeper.rebalance()
     assert taker.holds(it.content)
-    assert not taker.placement.owes
+    assert not taker.placement.has_missing_content
 
 
 async def test_file_received_with_the_policy_that_places_it_here_is_fetched_or_owed(
@@ -74,7 +74,7 @@ async def test_file_received_with_the_policy_that_places_it_here_is_fetched_or_o
     it.writer.repository.policies.change(FOLDER, {"copies": 4}).result(0)
     content = put(it.writer.repository, it.path, b"a new film").content
     await it.run.cycle(taker, it.writer)
-    assert taker.holds(content) or taker.placement.owes
+    assert taker.holds(content) or taker.placement.has_missing_content
 
 
 async def test_fetched_file_survives_a_restart(it: Story) -> None:
@@ -108,7 +108,7 @@ async def test_isolated_node_no_longer_owes_a_file_once_it_is_deleted(it: Story)
     assert node.keeper.moves.paths == [it.path]
     node.repository.commit(lambda draft: delete(draft, it.path)).result(0)
     assert await node.keeper.rebalance()
-    assert not node.placement.owes
+    assert not node.placement.has_missing_content
 
 
 @pytest.mark.parametrize("when", ["before it looks", "as it ends"])
@@ -150,7 +150,7 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     finally:
         has_looked.set()
     written[0].result(30)
-    assert placement.owes
+    assert placement.has_missing_content
 
 
 # Old versions

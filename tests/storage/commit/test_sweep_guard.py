@@ -37,7 +37,7 @@ def test_entry_without_content_is_accepted_for_a_file_placed_elsewhere(
 ) -> None:
     tell(node, "/away/film")
     assert winner(node, "/away/film")
-    assert not node.placement.owes
+    assert not node.placement.has_missing_content
 
 
 def test_entry_without_content_is_rejected_for_a_file_placed_here(node: Repository) -> None:
@@ -61,7 +61,7 @@ def test_copying_a_remote_file_to_a_local_path_makes_its_content_owed(
 ) -> None:
     tell(node, "/away/film")
     do(node, copy, "/away/film", "/mine")
-    assert node.placement.owes
+    assert node.placement.has_missing_content
 
 
 def test_replaced_content_stays_for_a_day_in_case_a_peer_copied_it(

@@ -15,10 +15,10 @@ def test_owed_content_is_shared_between_processes_and_no_later_mark_is_lost(
     repository = memory_repository()
     caretaker, other = (Placement(repository, Policies(repository)) for _ in range(2))
     other.mark_content_missing()
-    assert caretaker.owes
+    assert caretaker.has_missing_content
     before = caretaker.owed
     other.mark_content_missing()
     caretaker.pay(before)
-    assert caretaker.owes
+    assert caretaker.has_missing_content
     caretaker.pay(caretaker.owed)
-    assert not other.owes
+    assert not other.has_missing_content

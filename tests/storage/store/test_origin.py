@@ -104,7 +104,7 @@ def test_packs_older_than_the_database_are_detected_as_missing_data(days: Path) 
             chunk_id(b"/tuesday")
         }
         assert MISSING.read(node) is not None
-        assert node.placement.owes
+        assert node.placement.has_missing_content
         # New data is not written at the offsets of the missing bytes.
         put(node, "/meanwhile", b"meanwhile" * 100)
     with opened(days / "data") as node:
