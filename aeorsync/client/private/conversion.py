@@ -1,16 +1,16 @@
-"""Converts an unencrypted folder on a node into a private one, and purges the plaintext.
+"""Converts an unencrypted folder on a node into a private folder, and purges the plaintext.
 
     step                                                 after an interruption
     ----                                                 ---------------------
-    1  copy all files into a new store beside it         the folder is unchanged; the copy resumes
+    1  copy all files into a new store next to it        the folder is unchanged; the copy resumes
     2  move that store into place                        the same
     3  copy what changed meanwhile, and compare          the same
     4  purge the folder, unless it changed again         the private folder has every file
-    5  write the marker file                             whoever opens the folder writes it
+    5  write the marker file                             the next client to open it writes the file
 
-Only step 1 deletes in the store. From step 2 on it may hold the only copy of a file, so a file
-that differs is added as a conflict. The files come from the node, not from a local folder, which
-may lack ignored or recent ones.
+Only step 1 deletes files in the store. From step 2 on, the store may hold the only copy of a file,
+so a file that differs is added as a conflict. The files are read from the node, because a local
+folder may lack ignored or recent files.
 """
 
 import shlex
@@ -61,10 +61,10 @@ class Purge(NamedTuple):
 
 
 class Conversion:
-    """The conversion of one folder.
+    """Converts one unencrypted folder into a private folder.
 
     Attributes:
-        files: Files and symlinks that were found in the private folder before the purge.
+        file_count: The number of files and symlinks in the private folder before the purge.
     """
 
     def __init__(self, node: BaseClient, root: str, progress: Progress) -> None:
@@ -76,7 +76,7 @@ class Conversion:
         self.files = 0
 
     async def check(self) -> bool:
-        """Refuse a folder that cannot be converted; return whether it needs a new passphrase."""
+        """Check that the folder can be converted, and return whether it needs a new passphrase."""
         if self._root == "/":
             raise BadRequestError("the top folder cannot be private; name a folder in it")
         roots = PrivateRootFinder(self._node)
@@ -107,7 +107,7 @@ class Conversion:
             ) from error
 
     async def stage(self, key: FolderKey) -> None:
-        """Do steps 1 and 2, unless they were done before."""
+        """Run steps 1 and 2, unless an earlier run completed them."""
         if await PrivateRootFinder(self._node).has_keys(self._root):
             return
         target = AsyncPrivateFolder(self._node, self._staging, key)
@@ -126,11 +126,11 @@ class Conversion:
         await self._node.move(vault.store_of(self._staging), vault.store_of(self._root))
 
     async def finish(self, key: FolderKey, purge: Purge) -> None:
-        """Do steps 3 to 5.
+        """Run steps 3 to 5.
 
         Raises:
             ConflictError: The folder keeps changing.
-            CorruptError: A file did not arrive in the private folder; nothing was purged.
+            CorruptError: A file is missing from the private folder. Nothing was purged.
         """
         target = AsyncPrivateFolder(self._node, self._root, key)
         await target.store.require_key()
@@ -158,7 +158,7 @@ class Conversion:
         )
 
     async def _write_marker(self) -> bool:
-        """Write the marker file; return False if something unencrypted has taken its path."""
+        """Write the marker file. Return False if an unencrypted entry now occupies its path."""
         with suppress(PreconditionError, ConflictError):
             await self._node.put(
                 self._root,
@@ -169,7 +169,7 @@ class Conversion:
         return await PrivateRootFinder(self._node).is_marker(self._root)
 
     async def _list_plaintext(self) -> Listing:
-        """List the unencrypted folder; refuse what a purge would destroy without a copy."""
+        """List the unencrypted folder. Raise an error if a purge would destroy uncopied data."""
         root = self._root
         if inner := [
             one for one in await roots_in(self._node, root) if one.startswith(root + "/")
@@ -204,7 +204,7 @@ class Conversion:
         return {one.path[len(root) :]: one for one in entries if one.path != root}
 
     async def _require_no_fork_changes(self) -> None:
-        """Refuse a folder with files that only a fork has."""
+        """Raise `ConflictError` if a fork has added or modified files in the folder."""
         for fork in await self._node.forks():
             for one in await self._node.changes(fork=fork.id):
                 if one.change_type != "deleted" and one.path.startswith(self._root + "/"):

@@ -21,7 +21,7 @@ from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, Trash
 
 
 class PrivateDeletions:
-    """The deleted paths of one private folder; all paths are absolute and unencrypted."""
+    """Looks up deleted paths in a private folder. All paths are absolute and unencrypted."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class PrivateDeletions:
         self._hide = hide
 
     async def ask(self, request: TrashRequest) -> TrashReply:
-        """Return what `SyncCalls.deleted` would for an unencrypted folder."""
+        """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
         paths = await bridge.run(self._by_encrypted_path, request.paths)
         wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
         versions = {hidden: request.versions[path] for hidden, path in wanted.items()}
@@ -55,7 +55,7 @@ class PrivateDeletions:
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
         found = {}
         for path in paths:
-            with suppress(TooDeepError):  # the node never had it
+            with suppress(TooDeepError):  # the node cannot have stored this path
                 found[self._hide(path)] = path
         return found
 

@@ -85,7 +85,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return the conflict at a path.
 
-        Versions that fail authentication have kind ``forged_error``.
+        Versions that fail authentication have kind ``forged``.
         """
         own = self._require_inside(path)
         with self._server.plainly():

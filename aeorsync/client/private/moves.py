@@ -16,7 +16,7 @@ from aeorsync.client.model import DIRECTORY, Entry, Trashed, Version
 MAX_MOVES: Final = 8
 """How many consecutive moves are followed."""
 _NEAR_MS: Final = 3_600_000
-"""Maximum time between the two halves of a move."""
+"""Maximum time between the deletion and the creation that form a move."""
 _MAX_FILES: Final = 100
 """Maximum number of a directory's files that are searched for at its old path."""
 
@@ -31,7 +31,10 @@ class MoveFinder:
         versions_of: Callable[[str], Awaitable[Sequence[Version]]],
         last_deleted: Callable[[str], Awaitable[Entry | None]],
     ) -> None:
-        """Take the folder's trash, and two lookups: a path's history, and its deleted version."""
+        """Create the finder from the folder's trash and two lookup functions.
+
+        ``versions_of`` returns the history of a path, and ``last_deleted`` its deleted version.
+        """
         self._deleted = [
             one for one in deleted if one.entry_type != DIRECTORY and one.deleted_at > since_ms
         ]
@@ -41,9 +44,9 @@ class MoveFinder:
         self._entries: dict[str, Entry | None] = {}
 
     async def origin(self, path: str, present: Iterable[str]) -> str | None:
-        """Return the previous path of a file or directory; None if it was newly created.
+        """Return the previous path of a file or directory, or None if it was newly created.
 
-        ``present`` are the files at and below the path now.
+        ``present`` lists the files that are currently at and below the path.
         """
         gone = (one.path for one in self._deleted if f"{one.path}/".startswith(f"{path}/"))
         for file in islice(dict.fromkeys((*present, *gone)), _MAX_FILES):

@@ -151,9 +151,9 @@ class PrivateDownload(Download):
                 yield parts
 
     async def _fetch_batches(self, number: int) -> AsyncGenerator[Sequence[bytes], None]:
-        """Yield pieces from an index on.
+        """Yield batches of pieces, starting at an index.
 
-        Batches start small after a seek, as another may follow.
+        Batches start small after a seek, because another seek may follow.
         """
         end, some = len(self._sealed.ids), BATCH if self._is_whole else 1
         while number < end:

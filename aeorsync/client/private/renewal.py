@@ -306,9 +306,9 @@ class _Copier:
 async def send_pieces(
     read: Callable[[int], Awaitable[bytes]], target: EncryptedStore, count: Callable[[int], None]
 ) -> list[bytes]:
-    """Encrypt and upload what ``read`` returns, and return the ids of the pieces.
+    """Encrypt and upload the data that ``read`` returns, and return the IDs of the pieces.
 
-    ``count`` receives the number of bytes of each read.
+    ``count`` is called with the number of bytes of each read.
     """
     chunker, names = Chunker(target.key), list[bytes]()
 

@@ -55,7 +55,7 @@ def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
 
 
 def rewrite_commit(path: str, version: Loser, base: str | None) -> CommitRequest:
-    """Return the commit that writes a version once more."""
+    """Return the commit that writes an existing version again."""
     if flaw := Marked.parse(version.version).flaw:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
     if version.kind == "directory":
