@@ -78,16 +78,16 @@ class Conversion:
     async def check(self) -> bool:
         """Check that the folder can be converted, and return whether it needs a new passphrase."""
         if self._root == "/":
-            raise BadRequestError("the top folder cannot be private; name a folder in it")
+            raise BadRequestError("the root folder cannot be private; specify a folder inside it")
         roots = PrivateRootFinder(self._node)
         if outer := await roots.above(self._root):
-            raise BadRequestError(f"{outer} is private already; nothing was changed")
+            raise BadRequestError(f"{outer} is already private; nothing was changed")
         has_store = await roots.has_keys(self._root)
         if not (has_store or await roots.is_folder(self._root)):
             raise NotFoundError(f"{self._root} is not a folder on the node; nothing was changed")
         if not has_store and await self._node.exists(vault.store_of(self._root)):
             store = vault.store_of(self._root)
-            raise ConflictError(f"{store} is in the way; nothing was changed. Rename it first")
+            raise ConflictError(f"{store} already exists; nothing was changed. Rename it first")
         await self._list_plaintext()
         return not (has_store or await roots.has_keys(self._staging))
 
@@ -102,8 +102,9 @@ class Conversion:
             return (await vault.unlock(self._node, self._staging, passphrase))[0], None
         except PassphraseError as error:
             raise PassphraseError(
-                f"an interrupted conversion of {self._root} used another passphrase. Give "
-                f"that one, or discard its copy: aeorsync rm -r {shlex.quote(self._staging)}"
+                f"an interrupted conversion of {self._root} used a different passphrase. "
+                "Enter that passphrase, or discard the partial copy: aeorsync rm -r "
+                f"{shlex.quote(self._staging)}"
             ) from error
 
     async def stage(self, key: FolderKey) -> None:
@@ -146,8 +147,8 @@ class Conversion:
                 if not _has_equal_version(there.get(path), one)
             ]:
                 raise CorruptError(
-                    f"{self._root}{missing[0]} is missing in the encrypted copy, so nothing was"
-                    " purged. Run the same command again"
+                    f"{self._root}{missing[0]} is missing from the encrypted copy, so nothing "
+                    "was purged. Run the same command again"
                 )
             self.files = sum(not isinstance(one, FolderAdded) for one in there.values())
             if (seen is None or await purge.run(seen)) and await self._write_marker():
@@ -175,8 +176,8 @@ class Conversion:
             one for one in await roots_in(self._node, root) if one.startswith(root + "/")
         ]:
             raise ConflictError(
-                f"{root} was not converted: it contains the private folder {inner[0]}. Move that"
-                " out first"
+                f"{root} was not converted: it contains the private folder {inner[0]}. Move "
+                "that folder out first"
             )
         await self._require_no_fork_changes()
         # List below the marker file too, because a node that was offline may have written there.

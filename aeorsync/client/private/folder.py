@@ -38,7 +38,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     async def private(self, path: str, *, passphrase: str) -> NoReturn:
         """Raise `BadRequestError`, because private folders cannot be nested."""
         del path, passphrase
-        raise BadRequestError(f"{self.root} is private already. Nothing was sent")
+        raise BadRequestError(f"{self.root} is already private. Nothing was sent")
 
     async def make_private(self, path: str, *, passphrase: str) -> NoReturn:
         """Raise `BadRequestError`, because private folders cannot be nested."""
@@ -155,7 +155,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
         discarded = _pick_version(conflict, version)
         if discarded.is_winner:
-            raise ConflictError(f"that is the version of {conflict.path} that readers see")
+            raise ConflictError(f"cannot discard the winning version of {conflict.path}")
         with self._server.plainly():
             await self._server.give_up(conflict.path, discarded.id)
         current = await self._stat_or_none(conflict.path)
@@ -195,10 +195,11 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         current = await self._stat_or_none(own)
         if current is None or current.is_folder or (folder and chosen_version is not folder):
             raise ConflictError(
-                f"{own} is a file and a folder. Keep both, then delete one; nothing was changed"
+                f"{own} is both a file and a folder. Keep both, then delete one; nothing was "
+                "changed"
             )
         if strip_mark(current.etag) != conflict.etag:
-            raise PreconditionError(f"{own} was changed just now; try again")
+            raise PreconditionError(f"{own} was changed concurrently; try again")
         others = [one for one in versions if one is not chosen_version and not one.deleted]
         copies = {} if name is None else await self._choose_copy_paths(own, name, others)
         changes = [await self._rewrite_change(own, one, to, "") for to, one in copies.items()]
@@ -234,7 +235,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             _, current = await self._list_encrypted(folder, VersionSelector(), None, is_deep=False)
             taken = {one.rpartition("/")[2] for one in current}
         if name in taken:
-            raise ConflictError(f"{folder}/{name} exists; nothing was changed")
+            raise ConflictError(f"{folder}/{name} already exists; nothing was changed")
         found: dict[str, ConflictVersion] = {}
         for one in versions:
             chosen = name or copy_name(own, one.id, one.updated_at, taken)
@@ -248,7 +249,7 @@ def _pick_version(conflict: Conflict, pick: str) -> ConflictVersion:
     named = {one.id: one for one in conflict.versions}
     named.update(zip(("winner", "loser"), conflict.versions, strict=False))
     if pick not in named:
-        raise NotFoundError(f"{conflict.path} has no such version in conflict")
+        raise NotFoundError(f"the conflict at {conflict.path} has no such version")
     return named[pick]
 
 

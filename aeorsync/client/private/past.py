@@ -160,7 +160,7 @@ class PrivateHistoryCalls(PrivateWrites):
         some = deleted_together(own, deleted, current, recursive=recursive)
         if not some:
             if current is not None:
-                raise ConflictError(f"{own} exists; rename or delete it first")
+                raise ConflictError(f"{own} already exists; rename or delete it first")
             raise NotFoundError(f"nothing was deleted at {own}")
         now = await self._below(own)
         files = {one for one, reported in now.items() if hasattr(reported, "etag")}
@@ -180,8 +180,8 @@ class PrivateHistoryCalls(PrivateWrites):
         missing = sorted(one for one, what in found.items() if what is None)
         if own in missing:
             raise NotFoundError(
-                f"the bytes of {own} are no longer on any node that can be reached, or the "
-                "node is too old to serve deleted files and must be upgraded"
+                f"the content of {own} is no longer on any reachable node, or the node is too "
+                "old to serve deleted files and must be upgraded"
             )
         wanted = {one: what for one, what in found.items() if what is not None}
         await self._apply_restore(wanted, {}, consistency)
@@ -225,7 +225,7 @@ class PrivateHistoryCalls(PrivateWrites):
         current = await self._stat_or_none(own)
         now = {} if current is None else await self._subtree(current, NOW)
         if version is not None and current is not None and current.is_folder != top.is_folder:
-            raise ConflictError(f"{own} is a {current.kind} now; nothing was changed")
+            raise ConflictError(f"{own} is now a {current.kind}; nothing was changed")
         wanted: _Wanted = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
             **{one: (was, state) for one, was in then.items() if not _is_same(was, now.get(one))},
@@ -353,7 +353,8 @@ class PrivateHistoryCalls(PrivateWrites):
         except (NotFoundError, OtherFolderError) as error:
             # The node would treat all current files as newer and delete them.
             text = (
-                f"{self.root} did not exist at that time, or had another key. Nothing was changed"
+                f"{self.root} did not exist at that time, or had a different key. Nothing was "
+                "changed"
             )
             raise NotFoundError(text + await self._history_start_hint(at)) from error
         changes, unknown, after = [], list[str](), None

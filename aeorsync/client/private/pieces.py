@@ -64,7 +64,7 @@ class PieceSplitter:
     def finish(self) -> None:
         """Raise `ForgedError` if the bytes end within a piece."""
         if self._rest:
-            raise ForgedError("it ends within a piece")
+            raise ForgedError("it ends in the middle of an encrypted piece")
 
 
 def forged_error(path: str, flaw: str) -> ForgedError:
@@ -119,7 +119,9 @@ class PrivateDownload(Download):
                 self.at += len(part)
                 return part
         if self._is_whole and self._hasher.hexdigest() != self.entry.content_hash:
-            raise forged_error(self.entry.path, "its content is not the one that its seal names")
+            raise forged_error(
+                self.entry.path, "its content does not match its authenticated header"
+            )
         raise StopAsyncIteration
 
     async def _read_more(self) -> None:
@@ -130,7 +132,9 @@ class PrivateDownload(Download):
             self._coming = None  # so that a retry restarts from this offset
             raise
         if parts is None:
-            raise forged_error(self.entry.path, "it is shorter than its seal says")
+            raise forged_error(
+                self.entry.path, "it is shorter than the size in its authenticated header"
+            )
         self._ready.extend(parts)
 
     async def _parts(self, at: int) -> AsyncGenerator[list[bytes], None]:

@@ -53,8 +53,8 @@ class _RejectingConnection(Connection):
 
     def exchange(self, *_asked: object, **_how: object) -> NoReturn:
         raise BadRequestError(
-            f"{self._root} is private: nodes cannot do that with what they cannot read. Nothing"
-            " was sent"
+            f"{self._root} is private: this operation is not supported, because nodes cannot "
+            "read the folder. Nothing was sent"
         )
 
 
@@ -125,9 +125,11 @@ class PrivateReads(BaseClient):
                 return found
             remote = paths.resolve_link(here, found.entry.target)
             if remote is None or not paths.is_inside(remote, TreePath(self.root)):
-                raise NotFoundError(f"{here} leads out of the private folder {self.root}")
+                raise NotFoundError(
+                    f"the symlink {here} points outside the private folder {self.root}"
+                )
             here, state = remote, state._replace(version=None)
-        raise BadRequestError(f"{path}: too many symlinks, or they lead in a circle")
+        raise BadRequestError(f"{path}: too many levels of symlinks, or a symlink loop")
 
     @asynccontextmanager
     async def open(

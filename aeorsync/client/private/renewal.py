@@ -88,12 +88,12 @@ async def begin(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
     except PassphraseError as error:
         if not is_aside:
             raise
-        text = f"a renewal of {root} was interrupted; to finish it, give the previous passphrase"
+        text = f"a renewal of {root} was interrupted; to finish it, enter the previous passphrase"
         raise PassphraseError(text) from error
     if await has_rules(node, opened):
         raise DeniedError(
-            f"this API key or its user has rules, which may hide a part of {root}, and that "
-            "part would be lost. Nothing was changed. Use an API key without rules"
+            f"this API key or its user has rules that may hide part of {root}, and that part "
+            "would be lost. Nothing was changed. Use an API key without rules"
         )
     return UnlockedFolder(root, key, vault.owner(member.label(key)))
 
@@ -149,9 +149,9 @@ async def _require_successor(aside: EncryptedStore, root: str) -> None:
         if successor == (await vault.read_kdf(aside.node, root)).key.encode():
             return
     raise ConflictError(
-        f"{aside.root} is left from an interrupted renewal, and {root} is not its copy. "
-        "Nothing was changed. The previous passphrase opens it. Give it a name of its own: "
-        f"aeorsync mv {shlex.join([aside.root, root + '.before'])}"
+        f"{aside.root} is left over from an interrupted renewal, and {root} is not its copy. "
+        "Nothing was changed. The previous passphrase unlocks it. Rename it: aeorsync mv "
+        f"{shlex.join([aside.root, root + '.before'])}"
     )
 
 
@@ -190,8 +190,8 @@ async def _swap(
         with suppress(ConflictError, BadRequestError):
             await node.commit(CommitRequest(deletes=gone))
     raise ConflictError(
-        f"{store} is in the way. The folder is safe in {vault.store_of(aside.root)}; move"
-        " what is in the way elsewhere, then renew it again"
+        f"{store} already exists. The folder is safe in {vault.store_of(aside.root)}; move "
+        "the existing entry elsewhere, then renew the folder again"
     )
 
 
@@ -343,7 +343,7 @@ def _versions(one: ListedEntry) -> list[Loser]:
     is_folder = isinstance(one, FolderAdded)
     if any((loser.kind == "directory") != is_folder for loser in others):
         raise ConflictError(
-            f"{one.path} is a file and a folder; resolve that conflict, then renew again"
+            f"{one.path} is both a file and a folder; resolve that conflict, then renew again"
         )
     return [] if isinstance(one, FolderAdded) else [winning_version(one), *others]
 

@@ -51,7 +51,7 @@ def pick_version(path: str, versions: Iterable[Loser], version: str) -> Loser:
     for one in versions:
         if strip_mark(one.version) == strip_mark(version):
             return one
-    raise NotFoundError(f"{path} has no such version in conflict")
+    raise NotFoundError(f"the conflict at {path} has no such version")
 
 
 def rewrite_commit(path: str, version: Loser, base: str | None) -> CommitRequest:
@@ -59,7 +59,7 @@ def rewrite_commit(path: str, version: Loser, base: str | None) -> CommitRequest
     if flaw := Marked.parse(version.version).flaw:
         raise ForgedError(f"{path} is forged: {flaw}. Nothing was changed")
     if version.kind == "directory":
-        raise BadRequestError(f"{path}: delete the file, and the folder of that name is back")
+        raise BadRequestError(f"{path}: to restore the folder with this name, delete the file")
     change = rewrite_change(version, path, base)
     if isinstance(change, CommitLink):
         return CommitRequest(links=[change])

@@ -51,10 +51,10 @@ class PrivateRootFinder:
             entry = self.seen[ancestor] if exists else None
             if entry is None and await self.was_root(ancestor):
                 raise OtherFolderError(
-                    f"the private folder {ancestor} was deleted or moved away. Nothing was"
-                    f" changed. To bring it back: aeorsync restore {shlex.quote(ancestor)}."
-                    " To use its name"
-                    f" for plain files: aeorsync mkdir {shlex.quote(ancestor)}"
+                    f"the private folder {ancestor} was deleted or moved. Nothing was "
+                    f"changed. To restore it: aeorsync restore {shlex.quote(ancestor)}. To "
+                    "use its name for unencrypted files: aeorsync mkdir "
+                    f"{shlex.quote(ancestor)}"
                 )
             if entry is not None and not entry.is_folder:
                 break
