@@ -114,13 +114,13 @@ class Conversion:
         target = AsyncPrivateFolder(self._node, self._staging, key)
         # The second round copies what changed during the first, which may take hours.
         for _ in range(2):
-            source, there = await self._list_plaintext(), await _list_encrypted(target)
+            source, encrypted_entries = await self._list_plaintext(), await _list_encrypted(target)
             stale = [
                 path
-                for path, one in there.items()
+                for path, one in encrypted_entries.items()
                 if not _has_equal_version(one, source.get(path))
             ]
-            await target.apply([delete_change(there[path])] for path in deepest_first(stale))
+            await target.apply([delete_change(encrypted_entries[path])] for path in deepest_first(stale))
             await self._copy(source, target)
         if await PrivateRootFinder(self._node).is_marker(self._staging):
             await self._node.delete(self._staging)
@@ -140,17 +140,17 @@ class Conversion:
             seen = await purge.preview()
             source = await self._list_plaintext()
             await self._copy(source, target)
-            there = await _list_encrypted(target)
+            encrypted_entries = await _list_encrypted(target)
             if missing := [
                 path
                 for path, one in source.items()
-                if not _has_equal_version(there.get(path), one)
+                if not _has_equal_version(encrypted_entries.get(path), one)
             ]:
                 raise CorruptError(
                     f"{self._root}{missing[0]} is missing from the encrypted copy, so nothing "
                     "was purged. Run the same command again"
                 )
-            self.files = sum(not isinstance(one, FolderAdded) for one in there.values())
+            self.files = sum(not isinstance(one, FolderAdded) for one in encrypted_entries.values())
             if (seen is None or await purge.run(seen)) and await self._write_marker():
                 return
         raise ConflictError(
@@ -218,14 +218,14 @@ class Conversion:
 
     async def _copy(self, source: Listing, target: AsyncPrivateFolder) -> None:
         """Encrypt the entries that the target does not have."""
-        there = await _list_encrypted(target)
+        encrypted_entries = await _list_encrypted(target)
         missing = [
-            at for at in deepest_first(source) if not _has_equal_version(there.get(at), source[at])
+            entry_path for entry_path in deepest_first(source) if not _has_equal_version(encrypted_entries.get(entry_path), source[entry_path])
         ][::-1]
         for path in missing:
             target.store.server.hide(target.root + path)  # raises if the path is too long
 
-        async def encrypted(path: str) -> Change:
+        async def encrypt_entry(path: str) -> Change:
             one, new = source[path], target.root + path
             if isinstance(one, FolderAdded):
                 return CommitFolder(path=new, mode=one.mode)
@@ -237,7 +237,7 @@ class Conversion:
             return replace(change, chunk_ids=b"".join(names))
 
         for start in range(0, len(missing), _BATCH):
-            changes = await map_concurrently(encrypted, missing[start : start + _BATCH])
+            changes = await map_concurrently(encrypt_entry, missing[start : start + _BATCH])
             await target.apply(([one] for one in changes), "keep")
 
     def _count(self, size: int) -> None:
