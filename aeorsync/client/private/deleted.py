@@ -28,29 +28,29 @@ class PrivateDeletions:
         calls: SyncCalls,
         root: str,
         key: FolderKey,
-        notes: DeletionRecords,
-        hide: Callable[[str], str],
+        deletion_records: DeletionRecords,
+        encrypt_path: Callable[[str], str],
     ) -> None:
         self._calls = calls
         self._root = root
         self._key = key
-        self._notes = notes
-        self._hide = hide
+        self._notes = deletion_records
+        self._hide = encrypt_path
 
     async def ask(self, request: TrashRequest) -> TrashReply:
         """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
         paths = await bridge.run(self._by_encrypted_path, request.paths)
         wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
-        versions = {hidden: request.versions[path] for hidden, path in wanted.items()}
+        versions = {encrypted_path: request.versions[path] for encrypted_path, path in wanted.items()}
         reply = await self._calls.deleted(TrashRequest(list(paths), versions))
         # Files deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
             await self._notes.read()
-        opened = await bridge.run(
+        decrypted = await bridge.run(
             lambda: [self._decrypt_item(paths[one.path], one) for one in items]
         )
-        return TrashReply(opened, [wanted[one] for one in reply.restorable if one in wanted])
+        return TrashReply(decrypted, [wanted[one] for one in reply.restorable if one in wanted])
 
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
         found = {}
