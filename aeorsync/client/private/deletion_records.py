@@ -111,8 +111,8 @@ class DeletionRecords:
         for one in deletes:
             if history := Marked.parse(one.base or "").history:
                 seals.add_deletions(deletions, {self._name(one.path): history})
-        joins = self._small if deletions and len(self._small) >= _COMPACT_THRESHOLD else {}
-        for _, more in joins.values():
+        merged = self._small if deletions and len(self._small) >= _COMPACT_THRESHOLD else {}
+        for _, more in merged.values():
             seals.add_deletions(deletions, more)
         chunks = list(map(vault.as_chunk, seals.encrypt_deletions(self._key, deletions)))
         files = [
@@ -123,8 +123,8 @@ class DeletionRecords:
             )
             for chunk in chunks
         ]
-        joined = [CommitDelete(path=path, base=etag) for path, (etag, _) in joins.items()]
-        return RecordChanges(files, chunks, joined)
+        merged_deletes = [CommitDelete(path=path, base=etag) for path, (etag, _) in merged.items()]
+        return RecordChanges(files, chunks, merged_deletes)
 
 
 add_released_names(__name__)
