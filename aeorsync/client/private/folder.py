@@ -64,36 +64,36 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         consistency: Consistency | None = None,
     ) -> Timeline:
         """Return the changes in a directory, which the node derives from the encrypted files."""
-        own, server = self._require_inside(path), self._server
+        full_path, server = self._require_inside(path), self._server
         with server.plainly():
             page = await self._node.timeline(
-                server.hide(own), limit, before=before, consistency=consistency
+                server.hide(full_path), limit, before=before, consistency=consistency
             )
         entries = [
             replace(entry, examples=[*filter(None, map(server.show, entry.examples))])
             for entry in page.entries
         ]
-        return replace(page, path=own, entries=entries)
+        return replace(page, path=full_path, entries=entries)
 
     async def conflicts(self, *, consistency: Consistency | None = None) -> list[Conflict]:
         """Return the conflicts in this folder, in tree order."""
         found = await self._node.conflicts(consistency=consistency)
-        ours = {path: one for one in found if (path := self._server.show(one.path))}
-        order = sorted(ours, key=lambda path: path.split("/"))
-        return await map_concurrently(lambda path: self._decrypt_conflict(path, ours[path]), order)
+        by_path = {path: one for one in found if (path := self._server.show(one.path))}
+        order = sorted(by_path, key=lambda path: path.split("/"))
+        return await map_concurrently(lambda path: self._decrypt_conflict(path, by_path[path]), order)
 
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return the conflict at a path.
 
         Versions that fail authentication have kind ``forged``.
         """
-        own = self._require_inside(path)
+        full_path = self._require_inside(path)
         with self._server.plainly():
-            found = await self._node.conflict(self._server.hide(own), consistency=consistency)
-        return await self._decrypt_conflict(own, found)
+            found = await self._node.conflict(self._server.hide(full_path), consistency=consistency)
+        return await self._decrypt_conflict(full_path, found)
 
     async def _decrypt_conflict(self, path: str, conflict: Conflict) -> Conflict:
-        async def opened(version: ConflictVersion) -> ConflictVersion:
+        async def decrypt_version(version: ConflictVersion) -> ConflictVersion:
             version = replace(version, href=None, size=0, content_hash="", content_type=None)
             if version.deleted or version.kind == "directory":
                 return version
@@ -115,7 +115,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         for name in parse_qs(urlsplit(href or "").query).get("version", ()):
             if (one := await self._version(path, name)) and one.content_hash:
                 base = Ancestor(one.content_hash, href)
-        versions = [await opened(one) for one in conflict.versions]
+        versions = [await decrypt_version(one) for one in conflict.versions]
         return replace(conflict, path=path, versions=versions, base=base)
 
     async def resolve(
@@ -185,29 +185,29 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     ) -> Resolved:
         """Keep one version. Unless ``name`` is None, also save the others as copies."""
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
-        own, versions = conflict.path, conflict.versions
+        full_path, versions = conflict.path, conflict.versions
         folder = next(
             (one for one in versions if one.kind == "directory" and not one.deleted), None
         )
         chosen_version = (
             folder if folder and name is not None else _pick_version(conflict, pick or "winner")
         )
-        current = await self._stat_or_none(own)
+        current = await self._stat_or_none(full_path)
         if current is None or current.is_folder or (folder and chosen_version is not folder):
             raise ConflictError(
-                f"{own} is both a file and a folder. Keep both, then delete one; nothing was "
+                f"{full_path} is both a file and a folder. Keep both, then delete one; nothing was "
                 "changed"
             )
         if strip_mark(current.etag) != conflict.etag:
-            raise PreconditionError(f"{own} was changed concurrently; try again")
+            raise PreconditionError(f"{full_path} was changed concurrently; try again")
         others = [one for one in versions if one is not chosen_version and not one.deleted]
-        copies = {} if name is None else await self._choose_copy_paths(own, name, others)
-        changes = [await self._rewrite_change(own, one, to, "") for to, one in copies.items()]
+        copies = {} if name is None else await self._choose_copy_paths(full_path, name, others)
+        changes = [await self._rewrite_change(full_path, one, to, "") for to, one in copies.items()]
         if chosen_version.deleted or chosen_version is folder:
-            changes.append(CommitDelete(path=own, base=current.etag))
+            changes.append(CommitDelete(path=full_path, base=current.etag))
         else:
             changes.append(
-                await self._rewrite_change(own, chosen_version, own, current.etag or "")
+                await self._rewrite_change(full_path, chosen_version, full_path, current.etag or "")
             )
         [reply] = await self.apply([changes], consistency=consistency)
         ids = {
@@ -215,7 +215,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             for one in (*reply.deletes, *reply.files, *reply.links)
         }
         saved = [BesideCopy(one, ids[one]) for one in copies]
-        return Resolved(own, ids.get(own, ""), _as_retained(others), saved)
+        return Resolved(full_path, ids.get(full_path, ""), _as_retained(others), saved)
 
     async def _rewrite_change(
         self, path: str, version: ConflictVersion, to: str, base: str
@@ -229,18 +229,18 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         self, path: str, name: str, versions: list[ConflictVersion]
     ) -> dict[str, ConflictVersion]:
         """Return an unused path in the same folder for each version."""
-        folder, _, own = path.rpartition("/")
-        taken: set[str] = set()
+        folder, _, file_name = path.rpartition("/")
+        used_names: set[str] = set()
         with suppress(NotFoundError):
             _, current = await self._list_encrypted(folder, VersionSelector(), None, is_deep=False)
-            taken = {one.rpartition("/")[2] for one in current}
-        if name in taken:
+            used_names = {one.rpartition("/")[2] for one in current}
+        if name in used_names:
             raise ConflictError(f"{folder}/{name} already exists; nothing was changed")
         found: dict[str, ConflictVersion] = {}
         for one in versions:
-            chosen = name or copy_name(own, one.id, one.updated_at, taken)
-            chosen = next_numbered_name(chosen, taken) if chosen in taken else chosen
-            taken.add(chosen)
+            chosen = name or copy_name(file_name, one.id, one.updated_at, used_names)
+            chosen = next_numbered_name(chosen, used_names) if chosen in used_names else chosen
+            used_names.add(chosen)
             found[paths.parse(f"{folder}/{chosen}")] = one
         return found
 
