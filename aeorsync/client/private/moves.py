@@ -48,8 +48,8 @@ class MoveFinder:
 
         ``present`` lists the files that are currently at and below the path.
         """
-        gone = (one.path for one in self._deleted if f"{one.path}/".startswith(f"{path}/"))
-        for file in islice(dict.fromkeys((*present, *gone)), _MAX_FILES):
+        deleted_paths = (one.path for one in self._deleted if f"{one.path}/".startswith(f"{path}/"))
+        for file in islice(dict.fromkeys((*present, *deleted_paths)), _MAX_FILES):
             inside = file[len(path) :]
             if source := await self._source(file, inside):
                 return source.removesuffix(inside)
