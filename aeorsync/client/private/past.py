@@ -69,30 +69,30 @@ class PrivateHistoryCalls(PrivateWrites):
         self, path: str, limit: int = 200, *, consistency: Consistency | None = None
     ) -> History:
         """Return a path's history. Versions that fail authentication have kind ``forged``."""
-        own = self._require_inside(path)
+        full_path = self._require_inside(path)
         with self._server.plainly():
             found = await self._node.history(
-                self._server.hide(own), limit, consistency=consistency
+                self._server.hide(full_path), limit, consistency=consistency
             )
 
-        async def row_of(row: HistoryRow) -> HistoryRow:
+        async def decrypt_row(row: HistoryRow) -> HistoryRow:
             if row.version is None or row.entry_type == DIRECTORY:
                 return row
-            one = await self._version(own, row.version) or Entry(path=own)
-            facts = {"content_hash": one.content_hash, "content_type": one.content_type}
-            return replace(row, entry_type=one.entry_type, size=one.size, **facts)
+            one = await self._version(full_path, row.version) or Entry(path=full_path)
+            fields = {"content_hash": one.content_hash, "content_type": one.content_type}
+            return replace(row, entry_type=one.entry_type, size=one.size, **fields)
 
         rows, kept = (
-            await map_concurrently(row_of, found.history),
-            await self._decrypt_retained(own, found.kept),
+            await map_concurrently(decrypt_row, found.history),
+            await self._decrypt_retained(full_path, found.kept),
         )
         versions = merge_versions(rows, kept)[:limit]
-        return replace(found, path=own[1:], history=rows, kept=kept, versions=versions)
+        return replace(found, path=full_path[1:], history=rows, kept=kept, versions=versions)
 
     async def _decrypt_retained(self, path: str, some: Iterable[Kept]) -> list[Kept]:
         """Return retained versions with the metadata from their authenticated headers."""
 
-        async def opened(kept: Kept) -> Kept:
+        async def decrypt_version(kept: Kept) -> Kept:
             if kept.kind == "directory":
                 return replace(kept, restore="")
             one = await self._version(path, kept.version) or Entry(path=path)
@@ -105,7 +105,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 restore="",
             )
 
-        return await map_concurrently(opened, some)
+        return await map_concurrently(decrypt_version, some)
 
     async def _version(self, path: str, version: str) -> Entry | None:
         """Return a version, even if forged, or None if no node can provide its header."""
@@ -124,21 +124,21 @@ class PrivateHistoryCalls(PrivateWrites):
     ) -> Sequence[Trashed]:
         """Return the deleted entries at and below a path, most recently deleted first."""
 
-        async def sized(one: Trashed) -> Trashed:
+        async def with_size(one: Trashed) -> Trashed:
             last = None if one.entry_type == DIRECTORY else await self._last_deleted(one.path)
             if last is None:
                 return replace(one, size=0)
             return replace(one, entry_type=last[0].entry_type, size=last[0].size)
 
         return await map_concurrently(
-            sized, (await self._list_trash(self._require_inside(path), consistency))[:limit]
+            with_size, (await self._list_trash(self._require_inside(path), consistency))[:limit]
         )
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plainly():
             some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
         shown = ((self._server.show(one.path), one) for one in some)
-        return [replace(one, path=own, name=own.rpartition("/")[2]) for own, one in shown if own]
+        return [replace(one, path=full_path, name=full_path.rpartition("/")[2]) for full_path, one in shown if full_path]
 
     async def _last_deleted(self, path: str) -> tuple[Entry, VersionSelector] | None:
         """Return the most recently deleted version of a path, or None if its content is gone."""
@@ -154,18 +154,18 @@ class PrivateHistoryCalls(PrivateWrites):
         self, path: str, *, recursive: bool = False, consistency: Consistency | None = None
     ) -> Undeleted:
         """Restore the most recently deleted entry at a path, writing new headers."""
-        own = self._require_inside(path)
-        current = await self._stat_or_none(own)
-        deleted = await self._list_trash(own, consistency)
-        some = deleted_together(own, deleted, current, recursive=recursive)
+        full_path = self._require_inside(path)
+        current = await self._stat_or_none(full_path)
+        deleted = await self._list_trash(full_path, consistency)
+        some = deleted_together(full_path, deleted, current, recursive=recursive)
         if not some:
             if current is not None:
-                raise ConflictError(f"{own} already exists; rename or delete it first")
-            raise NotFoundError(f"nothing was deleted at {own}")
-        now = await self._below(own)
+                raise ConflictError(f"{full_path} already exists; rename or delete it first")
+            raise NotFoundError(f"nothing was deleted at {full_path}")
+        now = await self._below(full_path)
         files = {one for one, reported in now.items() if hasattr(reported, "etag")}
-        taken = {one.path for one in some if files.intersection(ancestors(TreePath(one.path)))}
-        some = [one for one in some if one.path not in taken]
+        blocked = {one.path for one in some if files.intersection(ancestors(TreePath(one.path)))}
+        some = [one for one in some if one.path not in blocked]
 
         async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
@@ -174,20 +174,20 @@ class PrivateHistoryCalls(PrivateWrites):
         found = dict(
             zip((one.path for one in some), await map_concurrently(last, some), strict=True)
         )
-        for inner, what in found.items():
-            if what and isinstance(what[0], ForgedEntry) and inner != own:
+        for inner, source in found.items():
+            if source and isinstance(source[0], ForgedEntry) and inner != full_path:
                 found[inner] = None  # do not let it block the other files
-        missing = sorted(one for one, what in found.items() if what is None)
-        if own in missing:
+        missing = sorted(one for one, source in found.items() if source is None)
+        if full_path in missing:
             raise NotFoundError(
-                f"the content of {own} is no longer on any reachable node, or the node is too "
+                f"the content of {full_path} is no longer on any reachable node, or the node is too "
                 "old to serve deleted files and must be upgraded"
             )
-        wanted = {one: what for one, what in found.items() if what is not None}
+        wanted = {one: source for one, source in found.items() if source is not None}
         await self._apply_restore(wanted, {}, consistency)
-        back = deepest_first(wanted)[::-1]
+        restored = deepest_first(wanted)[::-1]
         return Undeleted(
-            path=own, changed=len(back), paths=back, missing=missing, taken=sorted(taken)
+            path=full_path, changed=len(restored), paths=restored, missing=missing, taken=sorted(blocked)
         )
 
     # Versions, snapshots and point-in-time restores
@@ -209,34 +209,34 @@ class PrivateHistoryCalls(PrivateWrites):
 
         A dry run lists all paths, regardless of ``limit``.
         """
-        own, selectors = self._require_inside(path), (snapshot, version, at)
+        full_path, selectors = self._require_inside(path), (snapshot, version, at)
         if selectors.count(None) != len(selectors) - 1:
             raise BadRequestError(
                 "specify exactly one of a snapshot, a time, or (with a path) a version"
             )
         if at is not None:
             preview = Preview(after, limit, check_content) if dry_run else None
-            return await self._restore_point_in_time(own, at, consistency, preview)
+            return await self._restore_point_in_time(full_path, at, consistency, preview)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")
         state = VersionSelector(version, snapshot)
-        top = (await self.store.look(own, state)).entry
-        then = await self._subtree(top, state) if version is None else {own: top}
-        current = await self._stat_or_none(own)
+        top = (await self.store.look(full_path, state)).entry
+        then = await self._subtree(top, state) if version is None else {full_path: top}
+        current = await self._stat_or_none(full_path)
         now = {} if current is None else await self._subtree(current, NOW)
         if version is not None and current is not None and current.is_folder != top.is_folder:
-            raise ConflictError(f"{own} is now a {current.kind}; nothing was changed")
+            raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
         wanted: _Wanted = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
-            **{one: (was, state) for one, was in then.items() if not _is_same(was, now.get(one))},
+            **{one: (old, state) for one, old in then.items() if not _is_same(old, now.get(one))},
         }
         before = await self._apply_restore(wanted, now, consistency)
         kept = []
         if wanted and current is not None and not current.is_folder:
             kept = await self._decrypt_retained(
-                own, [Kept(version=current.version or "", end="replaced")]
+                full_path, [Kept(version=current.version or "", end="replaced")]
             )
-        return Restored(changed=len(wanted), path=own, kept=kept, before=before)
+        return Restored(changed=len(wanted), path=full_path, kept=kept, before=before)
 
     async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
@@ -267,10 +267,10 @@ class PrivateHistoryCalls(PrivateWrites):
         wanted: dict[str, _Source | None] = {}
         others: dict[str, list[_Source]] = {}
         changes = []
-        for change, sides in zip(
+        for change, versions in zip(
             reported, await map_concurrently(self._past_versions, reported), strict=True
         ):
-            then, losers = next(iter(sides), None), sides[1:]
+            then, losers = next(iter(versions), None), versions[1:]
             if then is None and change.change != "gone":
                 unknown.append(change.path)
             elif not (
@@ -279,19 +279,19 @@ class PrivateHistoryCalls(PrivateWrites):
                 and _has_losers(conflicts.get(change.path), losers)
             ):
                 wanted[change.path], others[change.path] = then, losers
-                facts = {"size": then[0].size, "kind": then[0].kind} if then else {}
-                changes.append(replace(change, **facts))
+                fields = {"size": then[0].size, "kind": then[0].kind} if then else {}
+                changes.append(replace(change, **fields))
         # Nodes keep no history of folders, so a recreated folder appears to be newer than it is.
         for one in _non_empty_folders(now, wanted) & wanted.keys() & now.keys():
             if wanted[one] is None and now[one].is_folder:
                 del wanted[one]
         changes = [one for one in changes if one.path in wanted]
         before = None if preview else await self._apply_restore(wanted, now, consistency, others)
-        behind = ((preview and preview.after) or "").split("/")
+        after_parts = ((preview and preview.after) or "").split("/")
         return Restored(
             changed=len(changes),
             path=path,
-            changes=[one for one in changes if one.path.split("/") > behind],
+            changes=[one for one in changes if one.path.split("/") > after_parts],
             unknown=sorted(unknown),
             stays=len(unknown),
             before=before,
@@ -304,15 +304,15 @@ class PrivateHistoryCalls(PrivateWrites):
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
             return [(_folder(change.path), NOW)]
-        sides: list[_Source] = []
+        versions: list[_Source] = []
         for version in (change.version, *change.others) if change.version else ():
             found = await self._version(change.was_at or change.path, version)
             if found is None:
                 return []
             # A forged loser must not prevent the authentic version from being restored.
-            if not (sides and (found.is_folder or isinstance(found, ForgedEntry))):
-                sides.append((found, VersionSelector(version)))
-        return sides
+            if not (versions and (found.is_folder or isinstance(found, ForgedEntry))):
+                versions.append((found, VersionSelector(version)))
+        return versions
 
     async def _before_move(
         self, path: str, at: Moment, now: Mapping[str, Entry], *, check_content: bool
@@ -329,18 +329,18 @@ class PrivateHistoryCalls(PrivateWrites):
         finder = MoveFinder(
             await self._list_trash(self.root, None), to_epoch_ms(at), versions, last_deleted
         )
-        place, current = path, now
+        candidate, current = path, now
         for _ in range(MAX_MOVES):
             files = [inner for inner, one in current.items() if not one.is_folder]
-            origin = await finder.origin(place, files)
+            origin = await finder.origin(candidate, files)
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
             top = await self._stat_or_none(origin)
-            place, current = origin, {} if top is None else await self._subtree(top, NOW)
-            reply = await self._differences_since(place, at, check_content=check_content)
+            candidate, current = origin, {} if top is None else await self._subtree(top, NOW)
+            reply = await self._differences_since(candidate, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _was_created_later(reported, current):
-                return _as_moved(place, reported, unknown, path, now, is_gone=top is None)
+                return _as_moved(candidate, reported, unknown, path, now, is_gone=top is None)
         return None
 
     async def _differences_since(self, path: str, at: Moment, *, check_content: bool) -> Restored:
@@ -369,8 +369,8 @@ class PrivateHistoryCalls(PrivateWrites):
                     check_content=check_content,
                 )
             for one in page.changes:
-                if (own := self._server.show(one.path)) not in {None, self.root}:
-                    changes.append(replace(one, path=own, was_at=None))
+                if (full_path := self._server.show(one.path)) not in {None, self.root}:
+                    changes.append(replace(one, path=full_path, was_at=None))
                     if one.was_at is not None and one.version is not None:
                         versions = one.version, *one.others
                         self.store.moved.update(dict.fromkeys(versions, one.was_at))
@@ -398,31 +398,31 @@ class PrivateHistoryCalls(PrivateWrites):
 
         ``others`` holds the versions to restore as conflicts with the wanted versions.
         """
-        gone, made = [], []
-        stays = _non_empty_folders(now, wanted)
+        deletes, writes = [], []
+        non_empty = _non_empty_folders(now, wanted)
         for path in deepest_first(wanted):
             then, current = wanted[path], now.get(path)
             is_other = current is not None and (
                 then is None or then[0].is_folder != current.is_folder
             )
-            if current is not None and is_other and not (current.is_folder and path in stays):
+            if current is not None and is_other and not (current.is_folder and path in non_empty):
                 base = None if current.is_folder else current.etag
-                gone.append(
+                deletes.append(
                     CommitDelete(path=path, base=base, folder=current.is_folder, confirmed=True)
                 )
             if then is not None:
-                made.append(
+                writes.append(
                     (path, then, "" if current is None or is_other else current.etag or "")
                 )
 
         async def write(path: str, then: _Source, base: str) -> Step:
             # A version without a base replaces nothing, and the version written last wins.
             losers = reversed((others or {}).get(path, ()))
-            sides = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
-            return [*sides, await self._prepare_rewrite(path, *then, base)]
+            versions = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
+            return [*versions, await self._prepare_rewrite(path, *then, base)]
 
-        written = await map_concurrently(lambda one: write(*one), reversed(made))
-        steps: list[Step] = [*([one] for one in gone), *(one for one in written if len(one) == 1)]
+        written = await map_concurrently(lambda one: write(*one), reversed(writes))
+        steps: list[Step] = [*([one] for one in deletes), *(one for one in written if len(one) == 1)]
         conflicts = [one for one in written if len(one) > 1]
         await self.apply(steps, consistency=consistency)
         await self.apply(conflicts, "keep", consistency)
@@ -443,9 +443,9 @@ class PrivateHistoryCalls(PrivateWrites):
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)
         pieces = await self.store.pieces(sealed)
-        lacking = await self._server.check(pieces.ids)
+        missing_ids = await self._server.check(pieces.ids)
         for at in range(0, len(pieces.ids), BATCH):
-            if not lacking.isdisjoint(some := pieces.ids[at : at + BATCH]):
+            if not missing_ids.isdisjoint(some := pieces.ids[at : at + BATCH]):
                 fetched = await pieces.fetch(range(at, at + len(some)))
                 await self._server.send_chunks(list(map(as_chunk, fetched)))
         return CommitFile(
@@ -477,9 +477,9 @@ def _as_moved(
     is_gone: bool,
 ) -> tuple[list[MomentChange], list[str]]:
     """Map the differences at an old path to the path that it was moved to."""
-    unsure = [path + one[len(origin) :] for one in unknown]
+    moved_unknown = [path + one[len(origin) :] for one in unknown]
     # Nodes keep no history of directories, so the moved directory itself is kept.
-    new = now.keys() - {*unsure} - ({path} if path in now and now[path].is_folder else set())
+    new = now.keys() - {*moved_unknown} - ({path} if path in now and now[path].is_folder else set())
     found = {one: MomentChange(path=one, change="gone") for one in new}
     for one in changes:
         target = path + one.path[len(origin) :]
@@ -487,7 +487,7 @@ def _as_moved(
         if one.change != "gone" and (is_gone or target in now):
             change = "older" if target in now else "back"
             found[target] = replace(one, path=target, change=change, was_at=one.path)
-    return [found[one] for one in deepest_first(found)[::-1]], unsure
+    return [found[one] for one in deepest_first(found)[::-1]], moved_unknown
 
 
 def _non_empty_folders(now: Mapping[str, Entry], wanted: _Wanted) -> set[str]:
@@ -500,14 +500,14 @@ def _folder(path: str) -> Entry:
     return Entry(path=path, entry_type=DIRECTORY)
 
 
-def _is_same(was: Entry, now: Entry | None) -> bool:
+def _is_same(old: Entry, now: Entry | None) -> bool:
     """Return whether two versions are equal except for their authenticated headers."""
-    if now is None or was.is_folder or now.is_folder:
-        return now is not None and was.is_folder and now.is_folder
-    if isinstance(was, ForgedEntry) or isinstance(now, ForgedEntry):
+    if now is None or old.is_folder or now.is_folder:
+        return now is not None and old.is_folder and now.is_folder
+    if isinstance(old, ForgedEntry) or isinstance(now, ForgedEntry):
         return False
-    facts = ("content_hash", "target", "executable", "mtime_ns")
-    return all(getattr(was, fact) == getattr(now, fact) for fact in facts)
+    fields = ("content_hash", "target", "executable", "mtime_ns")
+    return all(getattr(old, field) == getattr(now, field) for field in fields)
 
 
 def _has_losers(now: ListedEntry | None, losers: Sequence[_Source]) -> bool:
