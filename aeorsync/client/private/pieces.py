@@ -98,10 +98,10 @@ class PrivateDownload(Download):
 
     async def close(self) -> None:
         """Stop reading ahead."""
-        coming, self._coming = self._coming, None
+        stream, self._coming = self._coming, None
         self._ready.clear()
-        if coming is not None:
-            await coming.aclose()
+        if stream is not None:
+            await stream.aclose()
 
     async def __anext__(self) -> bytes:
         """Return the next decrypted bytes.
@@ -139,44 +139,44 @@ class PrivateDownload(Download):
 
     async def _parts(self, at: int) -> AsyncGenerator[list[bytes], None]:
         """Yield the decrypted content, starting at an offset."""
-        number = await self._piece_index_before(at)
-        offset = self._starts[number]
-        async with aclosing(prefetch(self._fetch_batches(number))) as batches:
+        index = await self._piece_index_before(at)
+        offset = self._starts[index]
+        async with aclosing(prefetch(self._fetch_batches(index))) as batches:
             async for batch in batches:
                 parts = []
                 for part in await bridge.run(self._decrypt, batch):
                     if offset + len(part) > at:
                         parts.append(part[max(0, at - offset) :])
-                    number, offset = number + 1, offset + len(part)
-                    self._starts[number] = offset
+                    index, offset = index + 1, offset + len(part)
+                    self._starts[index] = offset
                 if self._is_whole:
                     for part in parts:
                         self._hasher.update(part)
                 yield parts
 
-    async def _fetch_batches(self, number: int) -> AsyncGenerator[Sequence[bytes], None]:
+    async def _fetch_batches(self, index: int) -> AsyncGenerator[Sequence[bytes], None]:
         """Yield batches of pieces, starting at an index.
 
         Batches start small after a seek, because another seek may follow.
         """
-        end, some = len(self._sealed.ids), BATCH if self._is_whole else 1
-        while number < end:
-            yield await self._sealed.fetch(range(number, min(number + some, end)))
-            number, some = number + some, min(2 * some, BATCH)
+        end, batch_size = len(self._sealed.ids), BATCH if self._is_whole else 1
+        while index < end:
+            yield await self._sealed.fetch(range(index, min(index + batch_size, end)))
+            index, batch_size = index + batch_size, min(2 * batch_size, BATCH)
 
     async def _piece_index_before(self, at: int) -> int:
         """Return the index of a piece at or before an offset, walking back if that is nearer."""
-        starts, some = self._starts, 1
+        starts, batch_size = self._starts, 1
         while True:
-            before = max(number for number, offset in starts.items() if offset <= at)
-            behind = min((number for number in starts if number > before), default=before)
-            if behind <= before + 1 or at - starts[before] <= starts[behind] - at:
+            before = max(index for index, offset in starts.items() if offset <= at)
+            after = min((index for index in starts if index > before), default=before)
+            if after <= before + 1 or at - starts[before] <= starts[after] - at:
                 return before
-            wanted = range(max(before + 1, behind - some), behind)
+            wanted = range(max(before + 1, after - batch_size), after)
             parts = await bridge.run(self._decrypt, await self._sealed.fetch(wanted))
-            for number, part in zip(reversed(wanted), reversed(parts), strict=True):
-                starts[number] = starts[number + 1] - len(part)
-            some = min(2 * some, BATCH)
+            for index, part in zip(reversed(wanted), reversed(parts), strict=True):
+                starts[index] = starts[index + 1] - len(part)
+            batch_size = min(2 * batch_size, BATCH)
 
     def _decrypt(self, pieces: Sequence[bytes]) -> list[bytes]:
         try:
