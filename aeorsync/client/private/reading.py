@@ -51,7 +51,7 @@ class _RejectingConnection(Connection):
     async def close(self) -> None:
         pass
 
-    def exchange(self, *_asked: object, **_how: object) -> NoReturn:
+    def exchange(self, *_args: object, **_kwargs: object) -> NoReturn:
         raise BadRequestError(
             f"{self._root} is private: this operation is not supported, because nodes cannot "
             "read the folder. Nothing was sent"
@@ -76,14 +76,14 @@ class PrivateReads(BaseClient):
 
     def _require_inside(self, path: str | None) -> TreePath:
         """Normalize a path inside this folder. ``/`` and None mean the folder's root."""
-        own = paths.parse(path or "/")
-        if own == paths.ROOT:
+        full_path = paths.parse(path or "/")
+        if full_path == paths.ROOT:
             return TreePath(self.root)
-        if not paths.is_inside(own, TreePath(self.root)):
+        if not paths.is_inside(full_path, TreePath(self.root)):
             raise BadRequestError(
-                f"{own} is not in the private folder {self.root}; nothing was changed"
+                f"{full_path} is not in the private folder {self.root}; nothing was changed"
             )
-        return own
+        return full_path
 
     async def _catch_up(self, path: str, consistency: Consistency | None) -> None:
         """Make the node catch up with a majority of the nodes for a path."""
@@ -101,10 +101,10 @@ class PrivateReads(BaseClient):
         consistency: Consistency | None = None,
     ) -> Entry:
         """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
-        own, state = self._require_inside(path), VersionSelector(version, snapshot, fork)
-        await self._catch_up(own, consistency)
-        found = await (self._follow(own, state) if follow else self.store.look(own, state))
-        return replace(found.genuine().entry, path=own, name=paths.name(own))
+        full_path, state = self._require_inside(path), VersionSelector(version, snapshot, fork)
+        await self._catch_up(full_path, consistency)
+        found = await (self._follow(full_path, state) if follow else self.store.look(full_path, state))
+        return replace(found.genuine().entry, path=full_path, name=paths.name(full_path))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
@@ -113,22 +113,22 @@ class PrivateReads(BaseClient):
         ).entry.path
 
     async def _follow(
-        self, path: TreePath, state: VersionSelector, *, reads: bool = False
+        self, path: TreePath, state: VersionSelector, *, with_content: bool = False
     ) -> Sealed:
-        here = path
+        current = path
         for _ in range(MAX_LINK_HOPS + 1):
-            looking = self.store.look
+            look_up = self.store.look
             found = await (
-                looking(here, state, SMALL_VERSION_SIZE) if reads else looking(here, state)
+                look_up(current, state, SMALL_VERSION_SIZE) if with_content else look_up(current, state)
             )
             if found.entry.target is None:
                 return found
-            remote = paths.resolve_link(here, found.entry.target)
+            remote = paths.resolve_link(current, found.entry.target)
             if remote is None or not paths.is_inside(remote, TreePath(self.root)):
                 raise NotFoundError(
-                    f"the symlink {here} points outside the private folder {self.root}"
+                    f"the symlink {current} points outside the private folder {self.root}"
                 )
-            here, state = remote, state._replace(version=None)
+            current, state = remote, state._replace(version=None)
         raise BadRequestError(f"{path}: too many levels of symlinks, or a symlink loop")
 
     @asynccontextmanager
@@ -145,15 +145,15 @@ class PrivateReads(BaseClient):
         consistency: Consistency | None = None,
     ) -> AsyncGenerator[Download, None]:
         """Open a file or byte range for reading. A seek decrypts from the nearer end."""
-        own = self._require_inside(path)
-        await self._catch_up(own, consistency)
+        full_path = self._require_inside(path)
+        await self._catch_up(full_path, consistency)
         found = (
-            await self._follow(own, VersionSelector(version, snapshot, fork), reads=True)
+            await self._follow(full_path, VersionSelector(version, snapshot, fork), with_content=True)
         ).genuine()
         if found.entry.is_folder:
-            raise BadRequestError(f"{own} is a directory, not a file")
+            raise BadRequestError(f"{full_path} is a directory, not a file")
         require_match(found.entry, if_match)
-        entry = replace(found.entry, path=own, name=paths.name(own))
+        entry = replace(found.entry, path=full_path, name=paths.name(full_path))
         pieces = await self.store.pieces(found)
         download = PrivateDownload(entry, self.store.key, pieces, start, stop)
         try:
@@ -172,8 +172,8 @@ class PrivateReads(BaseClient):
             path, state, consistency, is_deep=bool(depth or name)
         )
         names = {one: one[len(folder) + 1 :].split("/") for one in remote}
-        behind = start.removeprefix(f"{folder}/").split("/")
-        wanted = [one for one in _match_glob(remote, query.get("glob")) if names[one] > behind]
+        after_parts = start.removeprefix(f"{folder}/").split("/")
+        wanted = [one for one in _match_glob(remote, query.get("glob")) if names[one] > after_parts]
         if name is not None:
             wanted = [one for one in wanted if paths.fold(name) in paths.fold(names[one][-1])]
         elif depth:
@@ -205,29 +205,29 @@ class PrivateReads(BaseClient):
         self, path: str, state: VersionSelector, consistency: Consistency | None, *, is_deep: bool
     ) -> tuple[str, dict[str, Entry]]:
         """Return the resolved folder path and the node's entries in it, by plaintext path."""
-        own = self._require_inside(path)
-        await self._catch_up(own, consistency)
-        folder = (await self._follow(own, state)).entry
+        full_path = self._require_inside(path)
+        await self._catch_up(full_path, consistency)
+        folder = (await self._follow(full_path, state)).entry
         if not folder.is_folder:
-            raise BadRequestError(f"{own} is a file, not a folder")
+            raise BadRequestError(f"{full_path} is a file, not a folder")
         found: dict[str, Entry] = {}
-        waiting, has_foreign_entries = [self._server.hide(folder.path)], False
+        pending, has_foreign_entries = [self._server.hide(folder.path)], False
 
-        async def read(hidden: str) -> list[Entry]:
+        async def read(encrypted_path: str) -> list[Entry]:
             with suppress(NotFoundError), self._server.plainly():  # it was deleted meanwhile
-                some = self._node.list(hidden, after="", snapshot=state.snapshot, fork=state.fork)
-                return [one async for one in some]
+                entries = self._node.list(encrypted_path, after="", snapshot=state.snapshot, fork=state.fork)
+                return [one async for one in entries]
             return []
 
-        while waiting:
-            pages, waiting = await map_concurrently(read, waiting), []
+        while pending:
+            pages, pending = await map_concurrently(read, pending), []
             for one in (one for page in pages for one in page):
                 plain = self._server.show(one.path)
                 if plain is not None:
                     found[plain] = one
                 has_foreign_entries |= plain is None and not one.name.startswith(".")
                 if one.is_folder and (one.path.endswith(NAME_CONTINUATION) or (is_deep and plain)):
-                    waiting.append(one.path)
+                    pending.append(one.path)
         if has_foreign_entries or not found:
             await self.store.require_key(state)
         return folder.path, found
@@ -243,7 +243,7 @@ class PrivateReads(BaseClient):
             await self._server.notes.read(unless_within_s=RECORD_CACHE_S)
             listed = await self._server.look_up(files)
 
-        async def opened(path: str) -> Entry | None:
+        async def decrypt_entry(path: str) -> Entry | None:
             one = listed.get(path)
             if one is not None and not isinstance(one, FolderAdded):
                 return entry_of(self.store.judged(one), remote[path])
@@ -251,7 +251,7 @@ class PrivateReads(BaseClient):
                 return (await self.store.open(path, remote[path], state)).entry
             return None
 
-        return [one for one in await map_concurrently(opened, remote) if one is not None]
+        return [one for one in await map_concurrently(decrypt_entry, remote) if one is not None]
 
 
 def require_match(entry: Entry, etag: str | None) -> None:
@@ -264,19 +264,19 @@ def _text(value: object) -> str | None:
     return None if value is None else str(value)
 
 
-def _match_glob(some: dict[str, Entry], text: object) -> list[str]:
+def _match_glob(entries: dict[str, Entry], text: object) -> list[str]:
     """Return the paths matching a glob, by full path if it has a slash and else by name."""
     if text is None:
-        return list(some)
+        return list(entries)
     glob, is_whole = Glob.parse(str(text)), "/" in str(text)
-    return [one for one in some if glob.matches(one if is_whole else one.rpartition("/")[2])]
+    return [one for one in entries if glob.matches(one if is_whole else one.rpartition("/")[2])]
 
 
 def _matches_query(entry: Entry, query: dict[str, Any]) -> bool:
     """Return whether an entry's type, size and times match a query."""
-    for fact in {"size", "mtime", "created_at", "updated_at"} & query.keys():
-        least, most, value = query[fact]["min"], query[fact]["max"], getattr(entry, fact)
-        if (least is not None and value < least) or (most is not None and value > most):
+    for field in {"size", "mtime", "created_at", "updated_at"} & query.keys():
+        minimum, maximum, value = query[field]["min"], query[field]["max"], getattr(entry, field)
+        if (minimum is not None and value < minimum) or (maximum is not None and value > maximum):
             return False
     if "size" in query and entry.kind != "file":
         return False
