@@ -84,7 +84,7 @@ async def begin(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
     is_aside = await PrivateRootFinder(node).has_keys(root + _OLD)
     opened = root + _OLD if is_aside else root
     try:
-        key, member = await vault.unlock(node, opened, passphrase)
+        key, slot = await vault.unlock(node, opened, passphrase)
     except PassphraseError as error:
         if not is_aside:
             raise
@@ -95,12 +95,12 @@ async def begin(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
             f"this API key or its user has rules that may hide part of {root}, and that part "
             "would be lost. Nothing was changed. Use an API key without rules"
         )
-    return UnlockedFolder(root, key, vault.owner(member.label(key)))
+    return UnlockedFolder(root, key, vault.owner(slot.label(key)))
 
 
 async def renew(
     node: BaseClient,
-    begun: UnlockedFolder,
+    unlocked: UnlockedFolder,
     passphrase: str,
     progress: Progress,
     report: Callable[[RenewalResult], None],
@@ -114,10 +114,10 @@ async def renew(
         PassphraseError: An interrupted renewal used a different new passphrase.
         ConflictError: Another private folder has since been created at the path.
     """
-    root, roots = begun.root, PrivateRootFinder(node)
+    root, roots = unlocked.root, PrivateRootFinder(node)
     old, aside = (
-        EncryptedStore(node, root, begun.key),
-        EncryptedStore(node, root + _OLD, begun.key),
+        EncryptedStore(node, root, unlocked.key),
+        EncryptedStore(node, root + _OLD, unlocked.key),
     )
     is_aside = await roots.has_keys(aside.root)
     copier = _Copier(progress)
@@ -133,10 +133,10 @@ async def renew(
     await _require_successor(aside, root)
     key, own = await vault.unlock(node, root, passphrase)
     await copier.move_late_writes(old, aside, AsyncPrivateFolder(node, root, key))
-    await vault.add_slot(node, root, key, passphrase, begun.label, [own])
+    await vault.add_slot(node, root, key, passphrase, unlocked.label, [own])
     report(
         RenewalResult(
-            copier.files, copier.size, await _create_passphrases(aside, root, key, begun.label)
+            copier.files, copier.size, await _create_passphrases(aside, root, key, unlocked.label)
         )
     )
     await node.delete(vault.store_of(aside.root), recursive=True)
@@ -157,15 +157,15 @@ async def _require_successor(aside: EncryptedStore, root: str) -> None:
 
 async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> AsyncPrivateFolder:
     """Create an empty private folder next to ``root``, with a name unique to this renewal."""
-    above, _, name = root.rpartition("/")
-    left = paths.path_to_literal_glob(name + _NEW) + "?" * 8
-    for glob in (left, left + layout.SUFFIX):
-        async for one in node.list(above or "/", glob=glob):
+    parent, _, name = root.rpartition("/")
+    leftover_glob = paths.path_to_literal_glob(name + _NEW) + "?" * 8
+    for glob in (leftover_glob, leftover_glob + layout.SUFFIX):
+        async for one in node.list(parent or "/", glob=glob):
             await node.delete(one.path, recursive=True)
-    beside = f"{root}{_NEW}{randomness.token_hex(4)}"
-    key, _ = await vault.create(node, beside, passphrase)
-    await node.delete(beside)  # its marker file
-    return AsyncPrivateFolder(node, beside, key)
+    sibling = f"{root}{_NEW}{randomness.token_hex(4)}"
+    key, _ = await vault.create(node, sibling, passphrase)
+    await node.delete(sibling)  # its marker file
+    return AsyncPrivateFolder(node, sibling, key)
 
 
 async def _swap(
@@ -180,15 +180,15 @@ async def _swap(
         if await PrivateRootFinder(node).has_keys(old.root):
             break
         await copier.move_late_writes(old, aside, new)
-        there = await vault.list_changes(node, [f"{paths.path_to_literal_glob(store)}/**"])
+        existing = await vault.list_changes(node, [f"{paths.path_to_literal_glob(store)}/**"])
         # Delete the deletion records. Their files are kept, so nothing is lost. Files written just
         # now are handled in the next attempt.
-        notes = [one for one in there.files_added if old.server.show(one.path) is None]
-        folders = deepest_first({store, *(one.path for one in there.directories_added)})
-        gone = [CommitDelete(path=one.path, base=one.etag) for one in notes]
-        gone += [CommitDelete(path=one, folder=True) for one in folders]
+        records = [one for one in existing.files_added if old.server.show(one.path) is None]
+        folders = deepest_first({store, *(one.path for one in existing.directories_added)})
+        deletion = [CommitDelete(path=one.path, base=one.etag) for one in records]
+        deletion += [CommitDelete(path=one, folder=True) for one in folders]
         with suppress(ConflictError, BadRequestError):
-            await node.commit(CommitRequest(deletes=gone))
+            await node.commit(CommitRequest(deletes=deletion))
     raise ConflictError(
         f"{store} already exists. The folder is safe in {vault.store_of(aside.root)}; move "
         "the existing entry elsewhere, then renew the folder again"
@@ -237,8 +237,8 @@ class _Copier:
         states = {path: _change_signature(one) for path, one in now.items()}
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:
-            there = await _list_all(target.store)
-            await target.apply([delete_change(there[path])] for path in deepest_first(stale))
+            existing = await _list_all(target.store)
+            await target.apply([delete_change(existing[path])] for path in deepest_first(stale))
         for path in stale:
             del self._copied[path]
             self._sizes.pop(path, None)
@@ -259,18 +259,18 @@ class _Copier:
         await self._copy(source, target, new)
         for path in deepest_first(late):
             one = late[path]
-            gone = replace(delete_change(one), path=source.server.hide(one.path))
-            gone = replace(gone, base=gone.base and strip_mark(gone.base))
+            deletion = replace(delete_change(one), path=source.server.hide(one.path))
+            deletion = replace(deletion, base=deletion.base and strip_mark(deletion.base))
             with suppress(ConflictError, BadRequestError):  # the folder is no longer empty
-                await source.node.commit(CommitRequest(deletes=[gone]))
+                await source.node.commit(CommitRequest(deletes=[deletion]))
 
     async def _copy(
-        self, source: EncryptedStore, target: AsyncPrivateFolder, some: dict[str, ListedEntry]
+        self, source: EncryptedStore, target: AsyncPrivateFolder, entries: dict[str, ListedEntry]
     ) -> None:
-        versions = {path: _versions(some[path]) for path in deepest_first(some)[::-1]}
+        versions = {path: _versions(entries[path]) for path in deepest_first(entries)[::-1]}
         folders = [
             [CommitFolder(path=target.root + path, mode=one.mode)]
-            for path, one in some.items()
+            for path, one in entries.items()
             if isinstance(one, FolderAdded)
         ]
         await target.apply(folders)
@@ -293,10 +293,10 @@ class _Copier:
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
         download = PrivateDownload(entry, source.key, source.pieces_of(old, one), 0, None)
         try:
-            names = await send_pieces(download.read, target.store, self._count)
+            piece_ids = await send_pieces(download.read, target.store, self._count)
         finally:
             await download.close()
-        return replace(change, chunk_ids=b"".join(names))
+        return replace(change, chunk_ids=b"".join(piece_ids))
 
     def _count(self, size: int) -> None:
         self._sent += size
@@ -310,20 +310,20 @@ async def send_pieces(
 
     ``count`` is called with the number of bytes of each read.
     """
-    chunker, names = Chunker(target.key), list[bytes]()
+    chunker, piece_ids = Chunker(target.key), list[bytes]()
 
-    def cut(data: bytes) -> list[Chunk]:
+    def encrypt_chunks(data: bytes) -> list[Chunk]:
         parts = list(chunker.feed(data)) if data else [chunker.finish()]
         return [vault.as_chunk(target.key.to_chunk(part)) for part in parts if part]
 
     while True:
         data = await read(_READ_SIZE)
-        chunks = await bridge.run(cut, data)
+        chunks = await bridge.run(encrypt_chunks, data)
         await target.server.send_chunks(chunks)
-        names += (chunk.id for chunk in chunks)
+        piece_ids += (chunk.id for chunk in chunks)
         count(len(data))
         if not data:
-            return names
+            return piece_ids
 
 
 async def _list_all(store: EncryptedStore) -> dict[str, ListedEntry]:
