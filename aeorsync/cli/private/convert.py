@@ -74,7 +74,7 @@ def convert_folder(
 
         async def work(client: BaseClient) -> int:
             conversion = Conversion(client, root, shown.told(root))
-            await conversion.stage(key)
+            await conversion.copy_to_new_store(key)
             # Before the purge, which an unencrypted sync would repeat in the local folder.
             await bridge.run(_switch_local, record, local, where, cluster, key)
             await conversion.finish(key, _make_purge_callbacks(where, purges))

@@ -107,7 +107,7 @@ class Conversion:
                 f"{shlex.quote(self._staging)}"
             ) from error
 
-    async def stage(self, key: FolderKey) -> None:
+    async def copy_to_new_store(self, key: FolderKey) -> None:
         """Run steps 1 and 2, unless an earlier run completed them."""
         if await PrivateRootFinder(self._node).has_keys(self._root):
             return
