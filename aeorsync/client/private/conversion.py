@@ -233,14 +233,14 @@ class Conversion:
             if isinstance(change, CommitLink):
                 return change
             async with self._node.open(one.path, version=one.version) as download:
-                names = await send_pieces(download.read, target.store, self._count)
+                names = await send_pieces(download.read, target.store, self._report_progress)
             return replace(change, chunk_ids=b"".join(names))
 
         for start in range(0, len(missing), _BATCH):
             changes = await map_concurrently(encrypt_entry, missing[start : start + _BATCH])
             await target.apply(([one] for one in changes), "keep")
 
-    def _count(self, size: int) -> None:
+    def _report_progress(self, size: int) -> None:
         self._sent += size
         self._progress(self._sent, None)
 
