@@ -72,7 +72,7 @@ class Conversion:
         self._root = root
         self._staging = root + STAGING
         self._progress = progress
-        self._sent = 0
+        self._bytes_sent = 0
         self.files = 0
 
     async def check(self) -> bool:
@@ -241,8 +241,8 @@ class Conversion:
             await target.apply(([one] for one in changes), "keep")
 
     def _report_progress(self, size: int) -> None:
-        self._sent += size
-        self._progress(self._sent, None)
+        self._bytes_sent += size
+        self._progress(self._bytes_sent, None)
 
 
 async def _list_encrypted(folder: AsyncPrivateFolder) -> Listing:
