@@ -121,7 +121,7 @@ class Conversion:
                 if not _has_equal_version(one, source.get(path))
             ]
             await target.apply([delete_change(encrypted_entries[path])] for path in deepest_first(stale))
-            await self._copy(source, target)
+            await self._encrypt_missing(source, target)
         if await PrivateRootFinder(self._node).is_marker(self._staging):
             await self._node.delete(self._staging)
         await self._node.move(vault.store_of(self._staging), vault.store_of(self._root))
@@ -139,7 +139,7 @@ class Conversion:
             # Preview before listing, because any write after the preview makes the purge fail.
             seen = await purge.preview()
             source = await self._list_plaintext()
-            await self._copy(source, target)
+            await self._encrypt_missing(source, target)
             encrypted_entries = await _list_encrypted(target)
             if missing := [
                 path
@@ -216,7 +216,7 @@ class Conversion:
                         f" apply it: {promote}"
                     )
 
-    async def _copy(self, source: Listing, target: AsyncPrivateFolder) -> None:
+    async def _encrypt_missing(self, source: Listing, target: AsyncPrivateFolder) -> None:
         """Encrypt the entries that the target does not have."""
         encrypted_entries = await _list_encrypted(target)
         missing = [
