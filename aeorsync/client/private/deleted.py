@@ -34,7 +34,7 @@ class PrivateDeletions:
         self._calls = calls
         self._root = root
         self._key = key
-        self._notes = deletion_records
+        self._deletion_records = deletion_records
         self._hide = encrypt_path
 
     async def ask(self, request: TrashRequest) -> TrashReply:
@@ -46,7 +46,7 @@ class PrivateDeletions:
         # Files deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]
         if items:
-            await self._notes.read()
+            await self._deletion_records.read()
         decrypted = await bridge.run(
             lambda: [self._decrypt_item(paths[one.path], one) for one in items]
         )
@@ -65,7 +65,7 @@ class PrivateDeletions:
         )
 
     def _authentic_versions(self, path: str, item: DeletedPath) -> Iterator[DeletedVersion]:
-        deleted, inner = self._notes.deleted(path), path[len(self._root) + 1 :]
+        deleted, inner = self._deletion_records.deleted(path), path[len(self._root) + 1 :]
         for one in item.versions:
             try:
                 piece = b"".join(PieceSplitter().feed(one.seal)[:1])
