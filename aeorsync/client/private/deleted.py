@@ -35,7 +35,7 @@ class PrivateDeletions:
         self._root = root
         self._key = key
         self._deletion_records = deletion_records
-        self._hide = encrypt_path
+        self._encrypt_path = encrypt_path
 
     async def ask(self, request: TrashRequest) -> TrashReply:
         """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
@@ -56,7 +56,7 @@ class PrivateDeletions:
         found = {}
         for path in paths:
             with suppress(TooDeepError):  # the node cannot have stored this path
-                found[self._hide(path)] = path
+                found[self._encrypt_path(path)] = path
         return found
 
     def _decrypt_item(self, path: str, item: DeletedPath) -> DeletedPath:
