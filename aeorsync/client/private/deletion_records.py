@@ -53,9 +53,9 @@ class DeletionRecords:
 
     def deleted(self, path: str) -> History:
         """Return the deleted history of a path according to the records read so far."""
-        return self._known.get(self._name(path), {}) if self._known else {}
+        return self._known.get(self._path_id(path), {}) if self._known else {}
 
-    def _name(self, path: str) -> bytes:
+    def _path_id(self, path: str) -> bytes:
         return self._key.path_id(path[len(self._root) + 1 :])
 
     async def read(self, *, unless_within_s: float = 0) -> None:
@@ -110,7 +110,7 @@ class DeletionRecords:
         deletions: Deletions = {}
         for one in deletes:
             if history := Marked.parse(one.base or "").history:
-                seals.add_deletions(deletions, {self._name(one.path): history})
+                seals.add_deletions(deletions, {self._path_id(one.path): history})
         merged = self._small if deletions and len(self._small) >= _COMPACT_THRESHOLD else {}
         for _, more in merged.values():
             seals.add_deletions(deletions, more)
