@@ -40,7 +40,7 @@ class DeletionRecords:
     """The deletion records of one folder that were read so far, bound to one event loop."""
 
     def __init__(self, calls: SyncCalls, root: str, key: FolderKey) -> None:
-        self._known: Deletions = {}
+        self._deletions: Deletions = {}
         self._calls = calls
         self._root = root
         self._key = key
@@ -53,7 +53,7 @@ class DeletionRecords:
 
     def deleted(self, path: str) -> History:
         """Return the deleted history of a path according to the records read so far."""
-        return self._known.get(self._path_id(path), {}) if self._known else {}
+        return self._deletions.get(self._path_id(path), {}) if self._deletions else {}
 
     def _path_id(self, path: str) -> bytes:
         return self._key.path_id(path[len(self._root) + 1 :])
@@ -101,7 +101,7 @@ class DeletionRecords:
     def _add_record(self, file: FileAdded, piece: bytes) -> None:
         with suppress(ForgedError):  # a forged record authenticates nothing, so ignore it
             deletions = seals.decrypt_deletions(self._key, piece)
-            seals.add_deletions(self._known, deletions)
+            seals.add_deletions(self._deletions, deletions)
             if len(piece) < _SMALL:
                 self._small[file.path] = file.etag or "", deletions
 
