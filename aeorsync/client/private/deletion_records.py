@@ -46,7 +46,7 @@ class DeletionRecords:
         self._key = key
         self._folder = f"{vault.store_of(root)}/{layout.GONE}"
         self._kdf = f"{vault.store_of(root)}/{layout.KDF}"
-        self._small: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
+        self._small_records: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
         self._cursor: str | None = None
         self._read_at = float("-inf")
         self._lock = asyncio.Lock()
@@ -76,9 +76,9 @@ class DeletionRecords:
                 found = vault.parse_kdf(self._root, data.get(self._kdf))
                 vault.require_key(self._root, found, self._key)
             if is_full:
-                self._small.clear()
+                self._small_records.clear()
             for path, file in files.items():
-                self._small.pop(path, None)
+                self._small_records.pop(path, None)
                 if file is not None and path != self._kdf:
                     self._add_record(file, data.get(path, b""))
             self._cursor, self._read_at = cursor, SystemClock().monotonic()
@@ -103,7 +103,7 @@ class DeletionRecords:
             deletions = seals.decrypt_deletions(self._key, piece)
             seals.add_deletions(self._deletions, deletions)
             if len(piece) < _SMALL:
-                self._small[file.path] = file.etag or "", deletions
+                self._small_records[file.path] = file.etag or "", deletions
 
     def write(self, deletes: Iterable[CommitDelete]) -> RecordChanges:
         """Return the record changes for some deletions, taking each history from its base."""
@@ -111,7 +111,7 @@ class DeletionRecords:
         for one in deletes:
             if history := Marked.parse(one.base or "").history:
                 seals.add_deletions(deletions, {self._path_id(one.path): history})
-        merged = self._small if deletions and len(self._small) >= _COMPACT_THRESHOLD else {}
+        merged = self._small_records if deletions and len(self._small_records) >= _COMPACT_THRESHOLD else {}
         for _, more in merged.values():
             seals.add_deletions(deletions, more)
         chunks = list(map(vault.as_chunk, seals.encrypt_deletions(self._key, deletions)))
