@@ -70,7 +70,7 @@ class DeletionRecords:
         async with self._lock:
             if SystemClock().monotonic() < self._read_at + unless_within_s:
                 return
-            files, cursor, is_full = await self._changes()
+            files, cursor, is_full = await self._fetch_changed_files()
             data = await vault.read_small(self._calls, filter(None, files.values()))
             if is_full or self._kdf in files:
                 found = vault.parse_kdf(self._root, data.get(self._kdf))
@@ -83,7 +83,7 @@ class DeletionRecords:
                     self._add_record(file, data.get(path, b""))
             self._cursor, self._read_at = cursor, SystemClock().monotonic()
 
-    async def _changes(self) -> tuple[dict[str, FileAdded | None], str, bool]:
+    async def _fetch_changed_files(self) -> tuple[dict[str, FileAdded | None], str, bool]:
         """Return the changed files (None if deleted), the next cursor and the ``full`` flag."""
         globs = [path_to_literal_glob(self._kdf), f"{path_to_literal_glob(self._folder)}/*"]
         files: dict[str, FileAdded | None] = {}
