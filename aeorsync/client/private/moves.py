@@ -43,7 +43,7 @@ class MoveFinder:
         self._last_deleted = last_deleted
         self._entries: dict[str, Entry | None] = {}
 
-    async def origin(self, path: str, present: Iterable[str]) -> str | None:
+    async def previous_path(self, path: str, present: Iterable[str]) -> str | None:
         """Return the previous path of a file or directory, or None if it was newly created.
 
         ``present`` lists the files that are currently at and below the path.

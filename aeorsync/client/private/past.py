@@ -332,7 +332,7 @@ class PrivateHistoryCalls(PrivateWrites):
         candidate, current = path, now
         for _ in range(MAX_MOVES):
             files = [inner for inner, one in current.items() if not one.is_folder]
-            origin = await finder.origin(candidate, files)
+            origin = await finder.previous_path(candidate, files)
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
             top = await self._stat_or_none(origin)
