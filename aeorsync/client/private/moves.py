@@ -51,11 +51,11 @@ class MoveFinder:
         deleted_paths = (one.path for one in self._deleted if f"{one.path}/".startswith(f"{path}/"))
         for file in islice(dict.fromkeys((*present, *deleted_paths)), _MAX_FILES):
             inside = file[len(path) :]
-            if source := await self._source(file, inside):
+            if source := await self._previous_file_path(file, inside):
                 return source.removesuffix(inside)
         return None
 
-    async def _source(self, file: str, inside: str) -> str | None:
+    async def _previous_file_path(self, file: str, inside: str) -> str | None:
         """Return the previous path of a file, among those that end with ``inside``."""
         candidates = [
             one for one in self._deleted if one.path != file and one.path.endswith(inside)
