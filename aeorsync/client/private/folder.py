@@ -97,7 +97,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             version = replace(version, href=None, size=0, content_hash="", content_type=None)
             if version.deleted or version.kind == "directory":
                 return version
-            one = await self._version(path, version.id)
+            one = await self._version_entry(path, version.id)
             if one is None or isinstance(one, ForgedEntry):
                 return replace(version, kind=version.kind if one is None else FORGED, target=None)
             return replace(
@@ -113,7 +113,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         base = None
         href = None if conflict.base is None else conflict.base.href
         for name in parse_qs(urlsplit(href or "").query).get("version", ()):
-            if (one := await self._version(path, name)) and one.content_hash:
+            if (one := await self._version_entry(path, name)) and one.content_hash:
                 base = Ancestor(one.content_hash, href)
         versions = [await decrypt_version(one) for one in conflict.versions]
         return replace(conflict, path=path, versions=versions, base=base)

@@ -78,7 +78,7 @@ class PrivateHistoryCalls(PrivateWrites):
         async def decrypt_row(row: HistoryRow) -> HistoryRow:
             if row.version is None or row.entry_type == DIRECTORY:
                 return row
-            one = await self._version(full_path, row.version) or Entry(path=full_path)
+            one = await self._version_entry(full_path, row.version) or Entry(path=full_path)
             fields = {"content_hash": one.content_hash, "content_type": one.content_type}
             return replace(row, entry_type=one.entry_type, size=one.size, **fields)
 
@@ -95,7 +95,7 @@ class PrivateHistoryCalls(PrivateWrites):
         async def decrypt_version(kept: Kept) -> Kept:
             if kept.kind == "directory":
                 return replace(kept, restore="")
-            one = await self._version(path, kept.version) or Entry(path=path)
+            one = await self._version_entry(path, kept.version) or Entry(path=path)
             return replace(
                 kept,
                 kind=FORGED if isinstance(one, ForgedEntry) else one.kind,
@@ -107,7 +107,7 @@ class PrivateHistoryCalls(PrivateWrites):
 
         return await map_concurrently(decrypt_version, some)
 
-    async def _version(self, path: str, version: str) -> Entry | None:
+    async def _version_entry(self, path: str, version: str) -> Entry | None:
         """Return a version, even if forged, or None if no node can provide its header."""
         with suppress(NotFoundError):
             return (await self.store.look(path, VersionSelector(version))).entry
@@ -146,7 +146,7 @@ class PrivateHistoryCalls(PrivateWrites):
             kept = (await self._node.history(self._server.hide(path))).kept
             for one in sorted(kept, key=lambda one: one.given_up_at, reverse=True):
                 if one.end == "deleted":
-                    found = await self._version(path, one.version)
+                    found = await self._version_entry(path, one.version)
                     return None if found is None else (found, VersionSelector(one.version))
         return None
 
@@ -306,7 +306,7 @@ class PrivateHistoryCalls(PrivateWrites):
             return [(_folder(change.path), NOW)]
         versions: list[_Source] = []
         for version in (change.version, *change.others) if change.version else ():
-            found = await self._version(change.was_at or change.path, version)
+            found = await self._version_entry(change.was_at or change.path, version)
             if found is None:
                 return []
             # A forged loser must not prevent the authentic version from being restored.
