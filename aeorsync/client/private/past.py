@@ -259,7 +259,7 @@ class PrivateHistoryCalls(PrivateWrites):
         is_new = (
             reported and not unknown and path != self.root and _was_created_later(reported, now)
         )
-        if is_new and (moved := await self._before_move(path, at, now, check_content=check)):
+        if is_new and (moved := await self._differences_before_move(path, at, now, check_content=check)):
             (reported, unknown), earliest = moved, None
         conflicts = await self._server.look_up(
             one.path for one in reported if one.path in now and now[one.path].conflict
@@ -314,7 +314,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 versions.append((found, VersionSelector(version)))
         return versions
 
-    async def _before_move(
+    async def _differences_before_move(
         self, path: str, at: Moment, now: Mapping[str, Entry], *, check_content: bool
     ) -> tuple[list[MomentChange], list[str]] | None:
         """Return the changes and unknown paths of a path that was moved; None if it is new."""
