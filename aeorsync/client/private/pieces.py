@@ -93,12 +93,12 @@ class PrivateDownload(Download):
         self._is_whole = (start, self.stop) == (0, entry.size)
         self._hasher = hasher()
         self._starts = {len(pieces.ids): entry.size, 0: 0}  # file offsets by piece index
-        self._coming: AsyncGenerator[list[bytes], None] | None = None
+        self._stream: AsyncGenerator[list[bytes], None] | None = None
         self._ready: deque[bytes] = deque()
 
     async def close(self) -> None:
         """Stop reading ahead."""
-        stream, self._coming = self._coming, None
+        stream, self._stream = self._stream, None
         self._ready.clear()
         if stream is not None:
             await stream.aclose()
@@ -125,11 +125,11 @@ class PrivateDownload(Download):
         raise StopAsyncIteration
 
     async def _read_more(self) -> None:
-        self._coming = self._coming or self._parts(self.at)
+        self._stream = self._stream or self._parts(self.at)
         try:
-            parts = await anext(self._coming, None)
+            parts = await anext(self._stream, None)
         except BaseException:
-            self._coming = None  # so that a retry restarts from this offset
+            self._stream = None  # so that a retry restarts from this offset
             raise
         if parts is None:
             raise forged_error(
