@@ -88,7 +88,7 @@ class PrivateDownload(Download):
         self.at = start
         self.stop = entry.size if stop is None else min(stop, entry.size)
         self._key = key
-        self._sealed = pieces
+        self._encrypted_pieces = pieces
         self._buffered = memoryview(b"")
         self._is_whole = (start, self.stop) == (0, entry.size)
         self._hasher = hasher()
@@ -159,9 +159,9 @@ class PrivateDownload(Download):
 
         Batches start small after a seek, because another seek may follow.
         """
-        end, batch_size = len(self._sealed.ids), BATCH if self._is_whole else 1
+        end, batch_size = len(self._encrypted_pieces.ids), BATCH if self._is_whole else 1
         while index < end:
-            yield await self._sealed.fetch(range(index, min(index + batch_size, end)))
+            yield await self._encrypted_pieces.fetch(range(index, min(index + batch_size, end)))
             index, batch_size = index + batch_size, min(2 * batch_size, BATCH)
 
     async def _piece_index_before(self, at: int) -> int:
@@ -173,7 +173,7 @@ class PrivateDownload(Download):
             if after <= before + 1 or at - starts[before] <= starts[after] - at:
                 return before
             wanted = range(max(before + 1, after - batch_size), after)
-            parts = await bridge.run(self._decrypt, await self._sealed.fetch(wanted))
+            parts = await bridge.run(self._decrypt, await self._encrypted_pieces.fetch(wanted))
             for index, part in zip(reversed(wanted), reversed(parts), strict=True):
                 starts[index] = starts[index + 1] - len(part)
             batch_size = min(2 * batch_size, BATCH)
