@@ -125,7 +125,7 @@ class PrivateDownload(Download):
         raise StopAsyncIteration
 
     async def _read_more(self) -> None:
-        self._stream = self._stream or self._parts(self.at)
+        self._stream = self._stream or self._decrypt_from(self.at)
         try:
             parts = await anext(self._stream, None)
         except BaseException:
@@ -137,7 +137,7 @@ class PrivateDownload(Download):
             )
         self._ready.extend(parts)
 
-    async def _parts(self, at: int) -> AsyncGenerator[list[bytes], None]:
+    async def _decrypt_from(self, at: int) -> AsyncGenerator[list[bytes], None]:
         """Yield the decrypted content, starting at an offset."""
         index = await self._piece_index_before(at)
         offset = self._starts[index]
