@@ -103,16 +103,16 @@ class PrivateReads(BaseClient):
         """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
         full_path, state = self._require_inside(path), VersionSelector(version, snapshot, fork)
         await self._catch_up(full_path, consistency)
-        found = await (self._follow(full_path, state) if follow else self.store.look(full_path, state))
+        found = await (self._follow_symlinks(full_path, state) if follow else self.store.look(full_path, state))
         return replace(found.genuine().entry, path=full_path, name=paths.name(full_path))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
         return (
-            await self._follow(self._require_inside(path), VersionSelector(None, snapshot, fork))
+            await self._follow_symlinks(self._require_inside(path), VersionSelector(None, snapshot, fork))
         ).entry.path
 
-    async def _follow(
+    async def _follow_symlinks(
         self, path: TreePath, state: VersionSelector, *, with_content: bool = False
     ) -> Sealed:
         current = path
@@ -148,7 +148,7 @@ class PrivateReads(BaseClient):
         full_path = self._require_inside(path)
         await self._catch_up(full_path, consistency)
         found = (
-            await self._follow(full_path, VersionSelector(version, snapshot, fork), with_content=True)
+            await self._follow_symlinks(full_path, VersionSelector(version, snapshot, fork), with_content=True)
         ).genuine()
         if found.entry.is_folder:
             raise BadRequestError(f"{full_path} is a directory, not a file")
@@ -207,7 +207,7 @@ class PrivateReads(BaseClient):
         """Return the resolved folder path and the node's entries in it, by plaintext path."""
         full_path = self._require_inside(path)
         await self._catch_up(full_path, consistency)
-        folder = (await self._follow(full_path, state)).entry
+        folder = (await self._follow_symlinks(full_path, state)).entry
         if not folder.is_folder:
             raise BadRequestError(f"{full_path} is a file, not a folder")
         found: dict[str, Entry] = {}
