@@ -85,7 +85,7 @@ class PrivateReads(BaseClient):
             )
         return full_path
 
-    async def _catch_up(self, path: str, consistency: Consistency | None) -> None:
+    async def _catch_up_with_quorum(self, path: str, consistency: Consistency | None) -> None:
         """Make the node catch up with a majority of the nodes for a path."""
         if consistency is not None:
             await self._node.exists(self._server.hide(path), consistency=consistency)
@@ -102,7 +102,7 @@ class PrivateReads(BaseClient):
     ) -> Entry:
         """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
         full_path, state = self._require_inside(path), VersionSelector(version, snapshot, fork)
-        await self._catch_up(full_path, consistency)
+        await self._catch_up_with_quorum(full_path, consistency)
         found = await (self._follow_symlinks(full_path, state) if follow else self.store.look(full_path, state))
         return replace(found.genuine().entry, path=full_path, name=paths.name(full_path))
 
@@ -146,7 +146,7 @@ class PrivateReads(BaseClient):
     ) -> AsyncGenerator[Download, None]:
         """Open a file or byte range for reading. A seek decrypts from the nearer end."""
         full_path = self._require_inside(path)
-        await self._catch_up(full_path, consistency)
+        await self._catch_up_with_quorum(full_path, consistency)
         found = (
             await self._follow_symlinks(full_path, VersionSelector(version, snapshot, fork), with_content=True)
         ).genuine()
@@ -206,7 +206,7 @@ class PrivateReads(BaseClient):
     ) -> tuple[str, dict[str, Entry]]:
         """Return the resolved folder path and the node's entries in it, by plaintext path."""
         full_path = self._require_inside(path)
-        await self._catch_up(full_path, consistency)
+        await self._catch_up_with_quorum(full_path, consistency)
         folder = (await self._follow_symlinks(full_path, state)).entry
         if not folder.is_folder:
             raise BadRequestError(f"{full_path} is a file, not a folder")
