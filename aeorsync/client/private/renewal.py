@@ -293,12 +293,12 @@ class _Copier:
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
         download = PrivateDownload(entry, source.key, source.pieces_of(old, one), 0, None)
         try:
-            piece_ids = await send_pieces(download.read, target.store, self._count)
+            piece_ids = await send_pieces(download.read, target.store, self._report_progress)
         finally:
             await download.close()
         return replace(change, chunk_ids=b"".join(piece_ids))
 
-    def _count(self, size: int) -> None:
+    def _report_progress(self, size: int) -> None:
         self._sent += size
         self._progress(self._sent, None)
 
