@@ -215,7 +215,7 @@ class _Copier:
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress
-        self._sent = 0
+        self._bytes_sent = 0
         self._copied: dict[str, tuple[object, ...]] = {}
         self._sizes: dict[str, int] = {}
 
@@ -299,8 +299,8 @@ class _Copier:
         return replace(change, chunk_ids=b"".join(piece_ids))
 
     def _report_progress(self, size: int) -> None:
-        self._sent += size
-        self._progress(self._sent, None)
+        self._bytes_sent += size
+        self._progress(self._bytes_sent, None)
 
 
 async def send_pieces(
