@@ -95,7 +95,7 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateChe
                 f"{kept.root} is private, but the node has no private folder there. Nothing "
                 f"was sent. If it was permanently removed: {forget_command(note.local)}"
             )
-    root = await roots.above(path, is_folder=is_folder)
+    root = await roots.containing_root(path, is_folder=is_folder)
     if root is not None or check is PrivateCheck.PARENTS or path == "/":
         return root
     return (

@@ -80,7 +80,7 @@ class Conversion:
         if self._root == "/":
             raise BadRequestError("the root folder cannot be private; specify a folder inside it")
         roots = PrivateRootFinder(self._node)
-        if outer := await roots.above(self._root):
+        if outer := await roots.containing_root(self._root):
             raise BadRequestError(f"{outer} is already private; nothing was changed")
         has_store = await roots.has_keys(self._root)
         if not (has_store or await roots.is_folder(self._root)):

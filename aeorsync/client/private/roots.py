@@ -34,7 +34,7 @@ class PrivateRootFinder:
         self.seen: dict[str, Entry | None] = {}
         self._calls = calls
 
-    async def above(self, path: str, *, is_folder: bool = False) -> str | None:
+    async def containing_root(self, path: str, *, is_folder: bool = False) -> str | None:
         """Return the root of the private folder that contains a path, or None.
 
         With ``is_folder``, the lookup is for the contents of the path, so the path itself may be
