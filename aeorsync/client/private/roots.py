@@ -63,12 +63,12 @@ class PrivateRootFinder:
 
     async def is_marker(self, path: str) -> bool:
         """Return whether a path in an unencrypted folder is a private folder's marker file."""
-        entry = await self._entry(path)
+        entry = await self._cached_stat(path)
         return entry is not None and layout.is_marker_type(entry.content_type)
 
     async def is_folder(self, path: str) -> bool:
         """Return whether a path is an unencrypted folder."""
-        entry = await self._entry(path)
+        entry = await self._cached_stat(path)
         return entry is not None and entry.is_folder
 
     async def is_root(self, path: str) -> bool:
@@ -79,7 +79,7 @@ class PrivateRootFinder:
 
     async def has_keys(self, root: str) -> bool:
         """Return whether the encrypted store of a private folder exists."""
-        return await self._entry(_kdf(root)) is not None
+        return await self._cached_stat(_kdf(root)) is not None
 
     async def was_root(self, path: str) -> bool:
         """Return whether the trash has a private folder that was deleted or moved from a path."""
@@ -88,7 +88,7 @@ class PrivateRootFinder:
             return bool((await self._calls.call("GET", "/files/deleted", query=query))["items"])
         return False
 
-    async def _entry(self, path: str) -> Entry | None:
+    async def _cached_stat(self, path: str) -> Entry | None:
         if path not in self.seen:
             found = None
             with suppress(*_INACCESSIBLE):
