@@ -75,7 +75,7 @@ async def _conflicts(client: BaseClient, where: ServerPath) -> tuple[list[Confli
     found, roots, shut = [], PrivateRootFinder(client), Counter[str]()
     for one in await client.conflicts():
         root, mark, _ = one.path.partition(f"{SUFFIX}/")
-        if mark and not as_private(client) and await roots.has_keys(root):
+        if mark and not as_private(client) and await roots.has_key_files(root):
             shut[root] += 1
         else:
             found.append(one)

@@ -89,7 +89,7 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateChe
             or is_folder
             or (check is not PrivateCheck.PARENTS and await roots.is_folder(path))
         ):
-            if await roots.has_keys(kept.root):
+            if await roots.has_key_files(kept.root):
                 return kept.root
             raise OtherFolderError(
                 f"{kept.root} is private, but the node has no private folder there. Nothing "

@@ -27,7 +27,7 @@ async def is_private_root(client: BaseClient, path: str) -> bool:
     if path == "/" or as_private(client):
         return False
     roots = PrivateRootFinder(client)
-    return await roots.has_keys(path) and await roots.is_root(path)
+    return await roots.has_key_files(path) and await roots.is_root(path)
 
 
 async def refuse_marker_overwrite(client: BaseClient, path: str) -> None:

@@ -82,21 +82,21 @@ class Conversion:
         roots = PrivateRootFinder(self._node)
         if outer := await roots.containing_root(self._root):
             raise BadRequestError(f"{outer} is already private; nothing was changed")
-        has_store = await roots.has_keys(self._root)
+        has_store = await roots.has_key_files(self._root)
         if not (has_store or await roots.is_folder(self._root)):
             raise NotFoundError(f"{self._root} is not a folder on the node; nothing was changed")
         if not has_store and await self._node.exists(vault.store_of(self._root)):
             store = vault.store_of(self._root)
             raise ConflictError(f"{store} already exists; nothing was changed. Rename it first")
         await self._list_plaintext()
-        return not (has_store or await roots.has_keys(self._staging))
+        return not (has_store or await roots.has_key_files(self._staging))
 
     async def open(self, passphrase: str) -> tuple[FolderKey, str | None]:
         """Return the key of the private folder, and its recovery passphrase if it is new."""
         roots = PrivateRootFinder(self._node)
-        if await roots.has_keys(self._root):
+        if await roots.has_key_files(self._root):
             return (await vault.unlock(self._node, self._root, passphrase))[0], None
-        if not await roots.has_keys(self._staging):
+        if not await roots.has_key_files(self._staging):
             return await vault.create(self._node, self._staging, passphrase)
         try:
             return (await vault.unlock(self._node, self._staging, passphrase))[0], None
@@ -109,7 +109,7 @@ class Conversion:
 
     async def copy_to_new_store(self, key: FolderKey) -> None:
         """Run steps 1 and 2, unless an earlier run completed them."""
-        if await PrivateRootFinder(self._node).has_keys(self._root):
+        if await PrivateRootFinder(self._node).has_key_files(self._root):
             return
         target = AsyncPrivateFolder(self._node, self._staging, key)
         # The second round copies what changed during the first, which may take hours.

@@ -81,7 +81,7 @@ async def begin(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
     Raises:
         DeniedError: The API key is restricted by access rules.
     """
-    is_aside = await PrivateRootFinder(node).has_keys(root + _OLD)
+    is_aside = await PrivateRootFinder(node).has_key_files(root + _OLD)
     opened = root + _OLD if is_aside else root
     try:
         key, slot = await vault.unlock(node, opened, passphrase)
@@ -119,9 +119,9 @@ async def renew(
         EncryptedStore(node, root, unlocked.key),
         EncryptedStore(node, root + _OLD, unlocked.key),
     )
-    is_aside = await roots.has_keys(aside.root)
+    is_aside = await roots.has_key_files(aside.root)
     copier = _Copier(progress)
-    if not (is_aside and await roots.has_keys(root)):
+    if not (is_aside and await roots.has_key_files(root)):
         new = await _create_new_store(node, root, passphrase)
         if not is_aside:
             await copier.mirror(old, new)
@@ -177,7 +177,7 @@ async def _swap(
         with suppress(ConflictError):
             await node.move(vault.store_of(new.root), store)
             return
-        if await PrivateRootFinder(node).has_keys(old.root):
+        if await PrivateRootFinder(node).has_key_files(old.root):
             break
         await copier.move_late_writes(old, aside, new)
         existing = await vault.list_changes(node, [f"{paths.path_to_literal_glob(store)}/**"])

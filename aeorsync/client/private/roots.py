@@ -75,9 +75,9 @@ class PrivateRootFinder:
         """Return whether a path is a private root, even if its marker was deleted or replaced."""
         if await self.is_marker(path):
             return True
-        return not await self.is_folder(path) and await self.has_keys(path)
+        return not await self.is_folder(path) and await self.has_key_files(path)
 
-    async def has_keys(self, root: str) -> bool:
+    async def has_key_files(self, root: str) -> bool:
         """Return whether the encrypted store of a private folder exists."""
         return await self._cached_stat(_kdf(root)) is not None
 
@@ -135,7 +135,7 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
     for name in filter(None, path.split("/")):
         ancestor += f"/{name}"
         # The key files identify the folder even if its marker file was overwritten.
-        if await roots.is_marker(ancestor) or await roots.has_keys(ancestor):
+        if await roots.is_marker(ancestor) or await roots.has_key_files(ancestor):
             return ancestor
     return None
 
