@@ -265,9 +265,9 @@ def _has_equal_version(encrypted: ListedEntry | None, plain: ListedEntry | None)
     if isinstance(encrypted, FolderAdded) or isinstance(plain, FolderAdded):
         return isinstance(encrypted, FolderAdded) and isinstance(plain, FolderAdded)
     versions = [winning_version(encrypted), *(one for one in encrypted.losers if not one.deleted)]
-    wanted = _content(winning_version(plain))
-    return any(_content(require_authentic(encrypted.path, one)) == wanted for one in versions)
+    wanted = _content_identity(winning_version(plain))
+    return any(_content_identity(require_authentic(encrypted.path, one)) == wanted for one in versions)
 
 
-def _content(version: Loser) -> tuple[object, ...]:
+def _content_identity(version: Loser) -> tuple[object, ...]:
     return version.kind, version.content_hash, version.size, version.target
