@@ -24,7 +24,7 @@ from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.sync.private import show_recovery, store_key
 from aeorsync.client.base import BaseClient
-from aeorsync.client.private.conversion import STAGING, Conversion, Purge
+from aeorsync.client.private.conversion import STAGING, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
@@ -178,7 +178,7 @@ def _switch_local(
         )
 
 
-def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purge:
+def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> PurgeRequests:
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
@@ -194,7 +194,7 @@ def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purg
             return False
         return True
 
-    return Purge(preview, run)
+    return PurgeRequests(preview, run)
 
 
 def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Iterator[str]:

@@ -53,7 +53,7 @@ Listing: TypeAlias = dict[str, ListedEntry]
 """The entries of a folder by paths like ``/a/b``."""
 
 
-class Purge(NamedTuple):
+class PurgeRequests(NamedTuple):
     """The two requests of a purge of the folder."""
 
     preview: Callable[[], Awaitable[str | None]]  # returns ``seen``, or None if empty
@@ -126,7 +126,7 @@ class Conversion:
             await self._node.delete(self._staging)
         await self._node.move(vault.store_of(self._staging), vault.store_of(self._root))
 
-    async def finish(self, key: FolderKey, purge: Purge) -> None:
+    async def finish(self, key: FolderKey, purge: PurgeRequests) -> None:
         """Run steps 3 to 5.
 
         Raises:
