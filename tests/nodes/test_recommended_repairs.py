@@ -7,7 +7,7 @@ from urllib.parse import quote
 import pytest
 
 from aeorsync import Client, NotFoundError
-from aeorsync.client.private.conversion import STAGING
+from aeorsync.client.private.conversion import STAGING_SUFFIX
 from aeorsync.client.private.renewal import _OLD
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger import private_key
@@ -42,7 +42,7 @@ def test_the_copy_of_a_conversion_with_a_forgotten_passphrase_is_discarded(
     run: Run, node: NodeProcess, plain: str
 ) -> None:
     with Client(node.url, node.key) as client:
-        client.make_private(plain + STAGING, passphrase="forgotten")
+        client.make_private(plain + STAGING_SUFFIX, passphrase="forgotten")
     convert = "private", "convert", "my taxes", plain, "--yes"
     run(*advice(run(*convert, code=Exit.LOCKED), "rm"), "--yes")
     run(*convert)

@@ -24,7 +24,7 @@ from aeorsync.cli.private.work import say_wrapped
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.sync.private import show_recovery, store_key
 from aeorsync.client.base import BaseClient
-from aeorsync.client.private.conversion import STAGING, Conversion, PurgeRequests
+from aeorsync.client.private.conversion import STAGING_SUFFIX, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
@@ -82,7 +82,7 @@ def convert_folder(
 
         files = run_with_client(where.node, work)
     # The deleted staging copy would outlive later purges in the private folder.
-    for path in (root + STAGING + SUFFIX, root + STAGING):
+    for path in (root + STAGING_SUFFIX + SUFFIX, root + STAGING_SUFFIX):
         if _preview(where, path) is not None:
             purge.start(where.node, path, None)
     remaining = list(_remaining_plaintext(where, purges))

@@ -44,7 +44,7 @@ from aeorsync.errors import (
 from aeorsync.wire.blobs import CommitFolder, CommitLink
 from aeorsync.wire.sync import FolderAdded, Loser
 
-STAGING: Final = ".aeorsync-converting"
+STAGING_SUFFIX: Final = ".aeorsync-converting"
 _MAX_ATTEMPTS: Final = 5
 _BATCH: Final = 500
 """Maximum files per commit, so that an interrupted copy keeps most of its progress."""
@@ -70,7 +70,7 @@ class Conversion:
     def __init__(self, node: BaseClient, root: str, progress: Progress) -> None:
         self._node = node
         self._root = root
-        self._staging = root + STAGING
+        self._staging = root + STAGING_SUFFIX
         self._progress = progress
         self._bytes_sent = 0
         self.files = 0
