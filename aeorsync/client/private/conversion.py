@@ -46,7 +46,7 @@ from aeorsync.wire.sync import FolderAdded, Loser
 
 STAGING_SUFFIX: Final = ".aeorsync-converting"
 _MAX_ATTEMPTS: Final = 5
-_BATCH: Final = 500
+_MAX_FILES_PER_COMMIT: Final = 500
 """Maximum files per commit, so that an interrupted copy keeps most of its progress."""
 
 Listing: TypeAlias = dict[str, ListedEntry]
@@ -236,8 +236,8 @@ class Conversion:
                 names = await send_pieces(download.read, target.store, self._report_progress)
             return replace(change, chunk_ids=b"".join(names))
 
-        for start in range(0, len(missing), _BATCH):
-            changes = await map_concurrently(encrypt_entry, missing[start : start + _BATCH])
+        for start in range(0, len(missing), _MAX_FILES_PER_COMMIT):
+            changes = await map_concurrently(encrypt_entry, missing[start : start + _MAX_FILES_PER_COMMIT])
             await target.apply(([one] for one in changes), "keep")
 
     def _report_progress(self, size: int) -> None:
