@@ -20,7 +20,7 @@ from aeorsync.runtime import bridge
 from aeorsync.wire.deleted import DeletedPath, DeletedVersion, TrashReply, TrashRequest
 
 
-class PrivateDeletions:
+class PrivateTrashLookup:
     """Looks up deleted paths in a private folder. All paths are absolute and unencrypted."""
 
     def __init__(

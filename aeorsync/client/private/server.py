@@ -35,7 +35,7 @@ from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.private import vault
-from aeorsync.client.private.deleted import PrivateDeletions
+from aeorsync.client.private.deleted import PrivateTrashLookup
 from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.rewriting import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.rewriting import rewrite_change as written_again  # noqa: F401  # released
@@ -410,7 +410,7 @@ class PrivateServer:
 
     async def deleted(self, request: TrashRequest) -> TrashReply:
         """Return the retained versions at deleted paths that can be authenticated."""
-        deletions = PrivateDeletions(self._calls, self.root, self.key, self.notes, self.hide)
+        deletions = PrivateTrashLookup(self._calls, self.root, self.key, self.notes, self.hide)
         return await deletions.ask(request)
 
     async def events(
