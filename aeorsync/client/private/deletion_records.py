@@ -25,7 +25,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import FileAdded
 
 _COMPACT_THRESHOLD: Final = 100
-_SMALL: Final = MAX_PLAIN // 4
+_SMALL_RECORD_SIZE: Final = MAX_PLAIN // 4
 
 
 class RecordChanges(NamedTuple):
@@ -102,7 +102,7 @@ class DeletionRecords:
         with suppress(ForgedError):  # a forged record authenticates nothing, so ignore it
             deletions = seals.decrypt_deletions(self._key, piece)
             seals.add_deletions(self._deletions, deletions)
-            if len(piece) < _SMALL:
+            if len(piece) < _SMALL_RECORD_SIZE:
                 self._small_records[file.path] = file.etag or "", deletions
 
     def write(self, deletes: Iterable[CommitDelete]) -> RecordChanges:
