@@ -15,7 +15,7 @@ from aeorsync.client.model import DIRECTORY, Entry, Trashed, Version
 
 MAX_MOVES: Final = 8
 """How many consecutive moves are followed."""
-_NEAR_MS: Final = 3_600_000
+_MOVE_WINDOW_MS: Final = 3_600_000
 """Maximum time between the deletion and the creation that form a move."""
 _MAX_FILES: Final = 100
 """Maximum number of a directory's files that are searched for at its old path."""
@@ -63,8 +63,8 @@ class MoveFinder:
         first = await self._first_version(file) if candidates else None
         if first is None:
             return None
-        earliest = first.written_at - _NEAR_MS
-        latest = max(first.written_at, first.ended_at) + _NEAR_MS
+        earliest = first.written_at - _MOVE_WINDOW_MS
+        latest = max(first.written_at, first.ended_at) + _MOVE_WINDOW_MS
         near = (one for one in candidates if earliest <= one.deleted_at <= latest)
         for one in sorted(near, key=lambda one: abs(one.deleted_at - first.written_at)):
             if one.path not in self._entries:
