@@ -169,7 +169,7 @@ class PrivateHistoryCalls(PrivateWrites):
 
         async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
-            return (_folder(one.path), NOW) if is_folder else await self._last_deleted(one.path)
+            return (_folder_entry(one.path), NOW) if is_folder else await self._last_deleted(one.path)
 
         found = dict(
             zip((one.path for one in some), await map_concurrently(last, some), strict=True)
@@ -303,7 +303,7 @@ class PrivateHistoryCalls(PrivateWrites):
     async def _past_versions(self, change: MomentChange) -> list[_Source]:
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
-            return [(_folder(change.path), NOW)]
+            return [(_folder_entry(change.path), NOW)]
         versions: list[_Source] = []
         for version in (change.version, *change.others) if change.version else ():
             found = await self._version_entry(change.was_at or change.path, version)
@@ -496,7 +496,7 @@ def _non_empty_folders(now: Mapping[str, Entry], wanted: _Wanted) -> set[str]:
     return {one for path in left for one in ancestors(TreePath(path))}
 
 
-def _folder(path: str) -> Entry:
+def _folder_entry(path: str) -> Entry:
     return Entry(path=path, entry_type=DIRECTORY)
 
 
