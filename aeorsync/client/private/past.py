@@ -340,7 +340,7 @@ class PrivateHistoryCalls(PrivateWrites):
             reply = await self._differences_since(candidate, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _was_created_later(reported, current):
-                return _as_moved(candidate, reported, unknown, path, now, is_gone=top is None)
+                return _map_to_new_path(candidate, reported, unknown, path, now, is_gone=top is None)
         return None
 
     async def _differences_since(self, path: str, at: Moment, *, check_content: bool) -> Restored:
@@ -467,7 +467,7 @@ def _was_created_later(changes: Sequence[MomentChange], now: Mapping[str, Entry]
     return not had_files and all(one.is_folder or path in new for path, one in now.items())
 
 
-def _as_moved(
+def _map_to_new_path(
     origin: str,
     changes: Sequence[MomentChange],
     unknown: Sequence[str],
