@@ -58,7 +58,7 @@ FORGED: Final = "forged"
 """The kind of a past version that fails authentication."""
 _Source = tuple[Entry, VersionSelector]
 """A past version and the state to read it from."""
-_Wanted = Mapping[str, _Source | None]
+_RestoreTargets = Mapping[str, _Source | None]
 """The desired version at each path, or None to delete the path."""
 
 
@@ -226,7 +226,7 @@ class PrivateHistoryCalls(PrivateWrites):
         now = {} if current is None else await self._subtree(current, NOW)
         if version is not None and current is not None and current.is_folder != top.is_folder:
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
-        wanted: _Wanted = {
+        wanted: _RestoreTargets = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
             **{one: (old, state) for one, old in then.items() if not _is_same(old, now.get(one))},
         }
@@ -389,7 +389,7 @@ class PrivateHistoryCalls(PrivateWrites):
 
     async def _apply_restore(
         self,
-        wanted: _Wanted,
+        wanted: _RestoreTargets,
         now: Mapping[str, Entry],
         consistency: Consistency | None,
         others: Mapping[str, Sequence[_Source]] | None = None,
@@ -490,7 +490,7 @@ def _map_to_new_path(
     return [found[one] for one in deepest_first(found)[::-1]], moved_unknown
 
 
-def _non_empty_folders(now: Mapping[str, Entry], wanted: _Wanted) -> set[str]:
+def _non_empty_folders(now: Mapping[str, Entry], wanted: _RestoreTargets) -> set[str]:
     """Return the folders that will still contain something after the restore."""
     left = (path for path in {*now, *wanted} if wanted.get(path, True))
     return {one for path in left for one in ancestors(TreePath(path))}
