@@ -56,9 +56,9 @@ from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 FORGED: Final = "forged"
 """The kind of a past version that fails authentication."""
-_Source = tuple[Entry, VersionSelector]
+_PastVersion = tuple[Entry, VersionSelector]
 """A past version and the state to read it from."""
-_RestoreTargets = Mapping[str, _Source | None]
+_RestoreTargets = Mapping[str, _PastVersion | None]
 """The desired version at each path, or None to delete the path."""
 
 
@@ -264,8 +264,8 @@ class PrivateHistoryCalls(PrivateWrites):
         conflicts = await self._server.look_up(
             one.path for one in reported if one.path in now and now[one.path].conflict
         )
-        wanted: dict[str, _Source | None] = {}
-        others: dict[str, list[_Source]] = {}
+        wanted: dict[str, _PastVersion | None] = {}
+        others: dict[str, list[_PastVersion]] = {}
         changes = []
         for change, versions in zip(
             reported, await map_concurrently(self._past_versions, reported), strict=True
@@ -300,11 +300,11 @@ class PrivateHistoryCalls(PrivateWrites):
             unversioned=[path] if reply.unversioned else [],
         )
 
-    async def _past_versions(self, change: MomentChange) -> list[_Source]:
+    async def _past_versions(self, change: MomentChange) -> list[_PastVersion]:
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
             return [(_folder_entry(change.path), NOW)]
-        versions: list[_Source] = []
+        versions: list[_PastVersion] = []
         for version in (change.version, *change.others) if change.version else ():
             found = await self._version_entry(change.was_at or change.path, version)
             if found is None:
@@ -392,7 +392,7 @@ class PrivateHistoryCalls(PrivateWrites):
         wanted: _RestoreTargets,
         now: Mapping[str, Entry],
         consistency: Consistency | None,
-        others: Mapping[str, Sequence[_Source]] | None = None,
+        others: Mapping[str, Sequence[_PastVersion]] | None = None,
     ) -> int | None:
         """Apply the necessary writes and deletions, and return the node's time just before them.
 
@@ -415,7 +415,7 @@ class PrivateHistoryCalls(PrivateWrites):
                     (path, then, "" if current is None or is_other else current.etag or "")
                 )
 
-        async def write(path: str, then: _Source, base: str) -> Step:
+        async def write(path: str, then: _PastVersion, base: str) -> Step:
             # A version without a base replaces nothing, and the version written last wins.
             losers = reversed((others or {}).get(path, ()))
             versions = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
@@ -510,7 +510,7 @@ def _is_same(old: Entry, now: Entry | None) -> bool:
     return all(getattr(old, field) == getattr(now, field) for field in fields)
 
 
-def _has_losers(now: ListedEntry | None, losers: Sequence[_Source]) -> bool:
+def _has_losers(now: ListedEntry | None, losers: Sequence[_PastVersion]) -> bool:
     """Return whether the current losing versions have exactly the contents of ``losers``."""
     live = [] if now is None else [one for one in now.losers if not one.deleted]
     contents = sorted(one.target or one.content_hash or "" for one in live)
