@@ -228,7 +228,7 @@ class PrivateHistoryCalls(PrivateWrites):
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
         wanted: _RestoreTargets = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
-            **{one: (old, state) for one, old in then.items() if not _is_same(old, now.get(one))},
+            **{one: (old, state) for one, old in then.items() if not _is_same_version(old, now.get(one))},
         }
         before = await self._apply_restore(wanted, now, consistency)
         kept = []
@@ -275,7 +275,7 @@ class PrivateHistoryCalls(PrivateWrites):
                 unknown.append(change.path)
             elif not (
                 then is not None
-                and _is_same(then[0], now.get(change.path))
+                and _is_same_version(then[0], now.get(change.path))
                 and _has_losers(conflicts.get(change.path), losers)
             ):
                 wanted[change.path], others[change.path] = then, losers
@@ -500,7 +500,7 @@ def _folder_entry(path: str) -> Entry:
     return Entry(path=path, entry_type=DIRECTORY)
 
 
-def _is_same(old: Entry, now: Entry | None) -> bool:
+def _is_same_version(old: Entry, now: Entry | None) -> bool:
     """Return whether two versions are equal except for their authenticated headers."""
     if now is None or old.is_folder or now.is_folder:
         return now is not None and old.is_folder and now.is_folder
