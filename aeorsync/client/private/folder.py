@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.moments import Moment
 from aeorsync.client.model import Ancestor, BesideCopy, Conflict, ConflictVersion, Kept, Resolved
-from aeorsync.client.private.past import FORGED, PrivateHistoryCalls
+from aeorsync.client.private.past import FORGED_KIND, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
 from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_concurrently
@@ -99,7 +99,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
                 return version
             one = await self._version_entry(path, version.id)
             if one is None or isinstance(one, ForgedEntry):
-                return replace(version, kind=version.kind if one is None else FORGED, target=None)
+                return replace(version, kind=version.kind if one is None else FORGED_KIND, target=None)
             return replace(
                 version,
                 kind=one.kind,

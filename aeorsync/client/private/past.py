@@ -54,7 +54,7 @@ from aeorsync.runtime.clock import exact_time
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
-FORGED: Final = "forged"
+FORGED_KIND: Final = "forged"
 """The kind of a past version that fails authentication."""
 _PastVersion = tuple[Entry, VersionSelector]
 """A past version and the state to read it from."""
@@ -98,7 +98,7 @@ class PrivateHistoryCalls(PrivateWrites):
             one = await self._version_entry(path, kept.version) or Entry(path=path)
             return replace(
                 kept,
-                kind=FORGED if isinstance(one, ForgedEntry) else one.kind,
+                kind=FORGED_KIND if isinstance(one, ForgedEntry) else one.kind,
                 size=one.size,
                 content_hash=one.content_hash or "",
                 mtime=one.mtime,
