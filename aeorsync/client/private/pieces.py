@@ -31,7 +31,7 @@ from aeorsync.runtime.concurrency.task_group import prefetch
 
 BATCH: Final = 32
 """Pieces that are fetched at a time, about 4 MiB."""
-_LENGTH: Final = 4
+_LENGTH_PREFIX_SIZE: Final = 4
 
 
 class Pieces(NamedTuple):
@@ -50,8 +50,8 @@ class PieceSplitter:
     def feed(self, data: bytes) -> list[bytes]:
         """Return the pieces that are now complete, or raise `ForgedError`."""
         data, at, found = self._rest + data, 0, []
-        while len(data) - at >= _LENGTH:
-            size = piece_size(data[at : at + _LENGTH])
+        while len(data) - at >= _LENGTH_PREFIX_SIZE:
+            size = piece_size(data[at : at + _LENGTH_PREFIX_SIZE])
             if size > MAX_CHUNK:
                 raise ForgedError("it was written or changed without the key")
             if at + size > len(data):
