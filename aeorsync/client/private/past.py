@@ -29,7 +29,7 @@ from aeorsync.client.model import (
 )
 from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
-from aeorsync.client.private.pieces import BATCH
+from aeorsync.client.private.pieces import PIECES_PER_FETCH
 from aeorsync.client.private.store import (
     NOW,
     SMALL_VERSION_SIZE,
@@ -444,8 +444,8 @@ class PrivateHistoryCalls(PrivateWrites):
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)
         pieces = await self.store.pieces(sealed)
         missing_ids = await self._server.check(pieces.ids)
-        for at in range(0, len(pieces.ids), BATCH):
-            if not missing_ids.isdisjoint(some := pieces.ids[at : at + BATCH]):
+        for at in range(0, len(pieces.ids), PIECES_PER_FETCH):
+            if not missing_ids.isdisjoint(some := pieces.ids[at : at + PIECES_PER_FETCH]):
                 fetched = await pieces.fetch(range(at, at + len(some)))
                 await self._server.send_chunks(list(map(as_chunk, fetched)))
         return CommitFile(

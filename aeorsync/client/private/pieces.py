@@ -29,7 +29,7 @@ from aeorsync.moved import add_released_names
 from aeorsync.runtime import bridge
 from aeorsync.runtime.concurrency.task_group import prefetch
 
-BATCH: Final = 32
+PIECES_PER_FETCH: Final = 32
 """Pieces that are fetched at a time, about 4 MiB."""
 _LENGTH_PREFIX_SIZE: Final = 4
 
@@ -159,10 +159,10 @@ class PrivateDownload(Download):
 
         Batches start small after a seek, because another seek may follow.
         """
-        end, batch_size = len(self._encrypted_pieces.ids), BATCH if self._is_whole else 1
+        end, batch_size = len(self._encrypted_pieces.ids), PIECES_PER_FETCH if self._is_whole else 1
         while index < end:
             yield await self._encrypted_pieces.fetch(range(index, min(index + batch_size, end)))
-            index, batch_size = index + batch_size, min(2 * batch_size, BATCH)
+            index, batch_size = index + batch_size, min(2 * batch_size, PIECES_PER_FETCH)
 
     async def _piece_index_before(self, at: int) -> int:
         """Return the index of a piece at or before an offset, walking back if that is nearer."""
@@ -176,7 +176,7 @@ class PrivateDownload(Download):
             parts = await bridge.run(self._decrypt, await self._encrypted_pieces.fetch(wanted))
             for index, part in zip(reversed(wanted), reversed(parts), strict=True):
                 starts[index] = starts[index + 1] - len(part)
-            batch_size = min(2 * batch_size, BATCH)
+            batch_size = min(2 * batch_size, PIECES_PER_FETCH)
 
     def _decrypt(self, pieces: Sequence[bytes]) -> list[bytes]:
         try:
