@@ -34,7 +34,7 @@ PIECES_PER_FETCH: Final = 32
 _LENGTH_PREFIX_SIZE: Final = 4
 
 
-class Pieces(NamedTuple):
+class EncryptedPieces(NamedTuple):
     """The authenticated piece IDs, and a function that fetches and verifies pieces by index."""
 
     ids: Sequence[bytes]
@@ -78,7 +78,7 @@ class PrivateDownload(Download):
     """A streaming download of a private file or a byte range of it."""
 
     def __init__(
-        self, entry: Entry, key: FolderKey, pieces: Pieces, start: int, stop: int | None
+        self, entry: Entry, key: FolderKey, pieces: EncryptedPieces, start: int, stop: int | None
     ) -> None:
         if start < 0 or (stop is not None and start > stop):
             raise BadRequestError("the byte range ends before it starts")

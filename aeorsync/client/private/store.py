@@ -16,7 +16,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
-from aeorsync.client.private.pieces import Pieces, PieceSplitter, forged_error
+from aeorsync.client.private.pieces import EncryptedPieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewriting import winning_version
 from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
@@ -207,7 +207,7 @@ class EncryptedStore:
         )
         return Sealed(entry, state, hidden, seal.pieces, data if len(data) == there.size else None)
 
-    async def pieces(self, sealed: Sealed) -> Pieces:
+    async def pieces(self, sealed: Sealed) -> EncryptedPieces:
         """Return the pieces of a file after verifying their IDs against its header.
 
         Raises:
@@ -234,7 +234,7 @@ class EncryptedStore:
             raise forged_error(path, "its pieces are not those that were written")
         return found
 
-    def pieces_of(self, path: str, version: Loser) -> Pieces:
+    def pieces_of(self, path: str, version: Loser) -> EncryptedPieces:
         """Return the pieces of a version from the change feed."""
         ids = parse_ids(require_authentic(path, version).chunk_ids)
 
@@ -245,7 +245,7 @@ class EncryptedStore:
                 raise UnavailableError(f"the node cannot give all of {path} just now")
             return [found[name] for name in wanted]
 
-        return Pieces(ids, fetch)
+        return EncryptedPieces(ids, fetch)
 
     async def _chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         pauses = Backoff()
@@ -258,7 +258,7 @@ class EncryptedStore:
                 await self.node.rest(pauses)
         return await vault.read_chunks(self.node, ids)
 
-    async def _pieces_by_rereading(self, sealed: Sealed) -> Pieces:
+    async def _pieces_by_rereading(self, sealed: Sealed) -> EncryptedPieces:
         reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
         splitter, ids, sizes = PieceSplitter(), [], []
         with self.server.plainly():
@@ -278,10 +278,10 @@ class EncryptedStore:
                 raise forged_error(sealed.entry.path, "its pieces are not those that were written")
             return found
 
-        return Pieces(ids, fetch)
+        return EncryptedPieces(ids, fetch)
 
 
-async def _pieces_from_bytes(whole: bytes) -> Pieces:
+async def _pieces_from_bytes(whole: bytes) -> EncryptedPieces:
     splitter = PieceSplitter()
     pieces = splitter.feed(whole)[1:]
     splitter.finish()
@@ -289,7 +289,7 @@ async def _pieces_from_bytes(whole: bytes) -> Pieces:
     async def fetch(some: range) -> list[bytes]:
         return pieces[some.start : some.stop]
 
-    return Pieces(list(map(chunk_id, pieces)), fetch)
+    return EncryptedPieces(list(map(chunk_id, pieces)), fetch)
 
 
 def authentication_error(path: str, flaw: str) -> AeorError:
