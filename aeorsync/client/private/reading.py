@@ -166,8 +166,8 @@ class PrivateReads(BaseClient):
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
     ) -> AsyncGenerator[Sequence[Entry], None]:
-        state = VersionSelector(None, _text(query.get("snapshot")), _text(query.get("fork")))
-        name, depth = _text(query.get("name")), int(query.get("depth") or 0)
+        state = VersionSelector(None, _str_or_none(query.get("snapshot")), _str_or_none(query.get("fork")))
+        name, depth = _str_or_none(query.get("name")), int(query.get("depth") or 0)
         folder, remote = await self._list_encrypted(
             path, state, consistency, is_deep=bool(depth or name)
         )
@@ -260,7 +260,7 @@ def require_match(entry: Entry, etag: str | None) -> None:
         raise PreconditionError(f"{entry.path} has changed; nothing was done")
 
 
-def _text(value: object) -> str | None:
+def _str_or_none(value: object) -> str | None:
     return None if value is None else str(value)
 
 
