@@ -152,7 +152,7 @@ class PrivateReads(BaseClient):
         ).genuine()
         if found.entry.is_folder:
             raise BadRequestError(f"{full_path} is a directory, not a file")
-        require_match(found.entry, if_match)
+        require_etag_match(found.entry, if_match)
         entry = replace(found.entry, path=full_path, name=paths.name(full_path))
         pieces = await self.store.pieces(found)
         download = PrivateDownload(entry, self.store.key, pieces, start, stop)
@@ -254,7 +254,7 @@ class PrivateReads(BaseClient):
         return [one for one in await map_concurrently(decrypt_entry, remote) if one is not None]
 
 
-def require_match(entry: Entry, etag: str | None) -> None:
+def require_etag_match(entry: Entry, etag: str | None) -> None:
     """Raise `PreconditionError` if an ETag is given and does not match the entry."""
     if etag not in {None, "*"} and strip_mark(etag) != strip_mark(entry.etag):
         raise PreconditionError(f"{entry.path} has changed; nothing was done")

@@ -14,7 +14,7 @@ from aeorsync.client.calls.sources import LocalFile
 from aeorsync.client.calls.uploading import ChunkBatcher, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
-from aeorsync.client.private.reading import PrivateReads, require_match
+from aeorsync.client.private.reading import PrivateReads, require_etag_match
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.store import require_authentic
 from aeorsync.client.private.vault import as_chunk
@@ -206,7 +206,7 @@ class PrivateWrites(PrivateReads):
         """Delete a file, link or folder, and write the record that authenticates the deletion."""
         own = self._target(path, fork)
         entry = (await self.store.look(own)).entry
-        require_match(entry, if_match)
+        require_etag_match(entry, if_match)
         if entry.is_folder:
             inside = await self._server.below(own)
             if inside.keys() - {own} and not recursive:
@@ -234,7 +234,7 @@ class PrivateWrites(PrivateReads):
         """Move a file, a link or a folder within the private folder; returns 0."""
         own, destination = self._target(path, fork), self._target(to)
         if if_match is not None:
-            require_match((await self.store.look(own)).entry, if_match)
+            require_etag_match((await self.store.look(own)).entry, if_match)
         some = await self._sources(own, destination)
         for one in some.values():
             if one.losers:
