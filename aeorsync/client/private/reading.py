@@ -58,7 +58,7 @@ class _RejectingConnection(Connection):
         )
 
 
-class PrivateReads(BaseClient):
+class PrivateReadCalls(BaseClient):
     """Stat, list and read calls for a private folder.
 
     Attributes:

@@ -14,7 +14,7 @@ from aeorsync.client.calls.sources import LocalFile
 from aeorsync.client.calls.uploading import ChunkBatcher, Upload
 from aeorsync.client.calls.writing import OnConflict, Progress, WriteOptions
 from aeorsync.client.model import Copied, Entry, Written
-from aeorsync.client.private.reading import PrivateReads, require_etag_match
+from aeorsync.client.private.reading import PrivateReadCalls, require_etag_match
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.store import require_authentic
 from aeorsync.client.private.vault import as_chunk
@@ -48,7 +48,7 @@ MAX_CHANGES: Final = 4000
 _MAX_PIECES: Final = 200_000
 
 
-class PrivateWrites(PrivateReads):
+class PrivateWrites(PrivateReadCalls):
     """Calls that modify files and paths in a private folder."""
 
     def _target(self, path: str, fork: str | None = None) -> TreePath:
