@@ -148,7 +148,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     root = where.path
     _require_root(where)
     old = ask_passphrase(root)
-    begun = run_with_client(where.node, lambda client: renewal.begin(client, root, old))
+    begun = run_with_client(where.node, lambda client: renewal.unlock_for_renewal(client, root, old))
     confirm(
         f"Upload all of {printable(root)} again with a new key? All passphrases become "
         "invalid, and every machine that syncs it must be set up again.",

@@ -75,7 +75,7 @@ class RenewalResult(NamedTuple):
     passphrases: dict[str, str]
 
 
-async def begin(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
+async def unlock_for_renewal(node: BaseClient, root: str, passphrase: str) -> UnlockedFolder:
     """Unlock a folder with its old passphrase, even after an interrupted renewal.
 
     Raises:

@@ -35,7 +35,7 @@ def renew(node, root, before=None):
         async with client_of(node) as client:
             for name in WRITES if before else ():
                 setattr(client, name, hooked(name, getattr(client, name)))
-            begun = await renewal.begin(client, root, "sesame")
+            begun = await renewal.unlock_for_renewal(client, root, "sesame")
             await renewal.renew(client, begun, "barley", lambda *_: None, told.append)
 
     run(work(), 120)
