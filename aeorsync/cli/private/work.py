@@ -170,7 +170,7 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
             tell(done)
 
         run_with_client(
-            where.node, lambda client: renewal.renew(client, begun, new, shown.told(root), finish)
+            where.node, lambda client: renewal.renew_key(client, begun, new, shown.told(root), finish)
         )
 
 

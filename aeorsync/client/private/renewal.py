@@ -98,7 +98,7 @@ async def unlock_for_renewal(node: BaseClient, root: str, passphrase: str) -> Un
     return UnlockedFolder(root, key, vault.owner(slot.label(key)))
 
 
-async def renew(
+async def renew_key(
     node: BaseClient,
     unlocked: UnlockedFolder,
     passphrase: str,

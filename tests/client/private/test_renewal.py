@@ -36,7 +36,7 @@ def renew(node, root, before=None):
             for name in WRITES if before else ():
                 setattr(client, name, hooked(name, getattr(client, name)))
             begun = await renewal.unlock_for_renewal(client, root, "sesame")
-            await renewal.renew(client, begun, "barley", lambda *_: None, told.append)
+            await renewal.renew_key(client, begun, "barley", lambda *_: None, told.append)
 
     run(work(), 120)
     return told[0]
