@@ -129,7 +129,7 @@ async def renew_key(
             await node.move(vault.store_of(root), vault.store_of(aside.root))
         await copier.mirror(aside, new)
         await node.put(f"{vault.store_of(aside.root)}/{_SUCCESSOR}", new.store.key.id.encode())
-        await _swap(old, aside, new, copier)
+        await _swap_stores(old, aside, new, copier)
     await _require_successor(aside, root)
     key, own = await vault.unlock(node, root, passphrase)
     await copier.move_late_writes(old, aside, AsyncPrivateFolder(node, root, key))
@@ -168,7 +168,7 @@ async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> Asy
     return AsyncPrivateFolder(node, sibling, key)
 
 
-async def _swap(
+async def _swap_stores(
     old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: "_Copier"
 ) -> None:
     """Move the new store into place, after copying any late writes from that location."""
