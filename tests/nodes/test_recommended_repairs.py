@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync import Client, NotFoundError
 from aeorsync.client.private.conversion import STAGING_SUFFIX
-from aeorsync.client.private.renewal import _OLD
+from aeorsync.client.private.renewal import _OLD_STORE_SUFFIX
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger import private_key
 from aeorsync.storage.data_folder import DataFolder
@@ -64,7 +64,7 @@ def test_leftovers_of_an_interrupted_key_renewal_are_moved_aside(
     run: Run, diary: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AEORSYNC_NEW_PASSPHRASE", "sesame")
-    run("cp", diary, diary + _OLD)
+    run("cp", diary, diary + _OLD_STORE_SUFFIX)
     run(*advice(run("private", "renew", diary, "--yes", code=Exit.FAILED), "mv"))
     run("private", "renew", diary, "--yes")
     for root in (diary, f"{diary}.before"):

@@ -51,7 +51,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FolderAdded, Loser
 
-_OLD: Final = ".aeorsync-old"
+_OLD_STORE_SUFFIX: Final = ".aeorsync-old"
 _NEW: Final = ".aeorsync-new-"
 _SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
@@ -81,8 +81,8 @@ async def unlock_for_renewal(node: BaseClient, root: str, passphrase: str) -> Un
     Raises:
         DeniedError: The API key is restricted by access rules.
     """
-    is_aside = await PrivateRootFinder(node).has_key_files(root + _OLD)
-    opened = root + _OLD if is_aside else root
+    is_aside = await PrivateRootFinder(node).has_key_files(root + _OLD_STORE_SUFFIX)
+    opened = root + _OLD_STORE_SUFFIX if is_aside else root
     try:
         key, slot = await vault.unlock(node, opened, passphrase)
     except PassphraseError as error:
@@ -117,7 +117,7 @@ async def renew_key(
     root, roots = unlocked.root, PrivateRootFinder(node)
     old, aside = (
         EncryptedStore(node, root, unlocked.key),
-        EncryptedStore(node, root + _OLD, unlocked.key),
+        EncryptedStore(node, root + _OLD_STORE_SUFFIX, unlocked.key),
     )
     is_aside = await roots.has_key_files(aside.root)
     copier = _Copier(progress)
