@@ -52,7 +52,7 @@ from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FolderAdded, Loser
 
 _OLD_STORE_SUFFIX: Final = ".aeorsync-old"
-_NEW: Final = ".aeorsync-new-"
+_NEW_STORE_INFIX: Final = ".aeorsync-new-"
 _SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
 _READ_SIZE: Final = 2 * MIB
@@ -158,11 +158,11 @@ async def _require_successor(aside: EncryptedStore, root: str) -> None:
 async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> AsyncPrivateFolder:
     """Create an empty private folder next to ``root``, with a name unique to this renewal."""
     parent, _, name = root.rpartition("/")
-    leftover_glob = paths.path_to_literal_glob(name + _NEW) + "?" * 8
+    leftover_glob = paths.path_to_literal_glob(name + _NEW_STORE_INFIX) + "?" * 8
     for glob in (leftover_glob, leftover_glob + layout.SUFFIX):
         async for one in node.list(parent or "/", glob=glob):
             await node.delete(one.path, recursive=True)
-    sibling = f"{root}{_NEW}{randomness.token_hex(4)}"
+    sibling = f"{root}{_NEW_STORE_INFIX}{randomness.token_hex(4)}"
     key, _ = await vault.create(node, sibling, passphrase)
     await node.delete(sibling)  # its marker file
     return AsyncPrivateFolder(node, sibling, key)
