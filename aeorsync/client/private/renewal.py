@@ -53,7 +53,7 @@ from aeorsync.wire.sync import FolderAdded, Loser
 
 _OLD_STORE_SUFFIX: Final = ".aeorsync-old"
 _NEW_STORE_INFIX: Final = ".aeorsync-new-"
-_SUCCESSOR: Final = f"{layout.RECORDS}/renewed"
+_SUCCESSOR_FILE: Final = f"{layout.RECORDS}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
 _READ_SIZE: Final = 2 * MIB
 _MAX_ATTEMPTS: Final = 20
@@ -128,7 +128,7 @@ async def renew_key(
             await old.require_key()
             await node.move(vault.store_of(root), vault.store_of(aside.root))
         await copier.mirror(aside, new)
-        await node.put(f"{vault.store_of(aside.root)}/{_SUCCESSOR}", new.store.key.id.encode())
+        await node.put(f"{vault.store_of(aside.root)}/{_SUCCESSOR_FILE}", new.store.key.id.encode())
         await _swap_stores(old, aside, new, copier)
     await _require_successor(aside, root)
     key, own = await vault.unlock(node, root, passphrase)
@@ -145,7 +145,7 @@ async def renew_key(
 async def _require_successor(aside: EncryptedStore, root: str) -> None:
     """Raise `ConflictError` unless the folder at ``root`` is the old store's successor."""
     with suppress(NotFoundError):
-        successor = await aside.node.read(f"{vault.store_of(aside.root)}/{_SUCCESSOR}")
+        successor = await aside.node.read(f"{vault.store_of(aside.root)}/{_SUCCESSOR_FILE}")
         if successor == (await vault.read_kdf(aside.node, root)).key.encode():
             return
     raise ConflictError(
