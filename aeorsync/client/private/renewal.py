@@ -267,7 +267,7 @@ class _Copier:
     async def _copy(
         self, source: EncryptedStore, target: AsyncPrivateFolder, entries: dict[str, ListedEntry]
     ) -> None:
-        versions = {path: _versions(entries[path]) for path in deepest_first(entries)[::-1]}
+        versions = {path: _live_versions(entries[path]) for path in deepest_first(entries)[::-1]}
         folders = [
             [CommitFolder(path=target.root + path, mode=one.mode)]
             for path, one in entries.items()
@@ -334,10 +334,10 @@ async def _list_all(store: EncryptedStore) -> dict[str, ListedEntry]:
 
 def _change_signature(one: ListedEntry) -> tuple[object, ...]:
     """Return a value for detecting changes to an entry. Version IDs would change on a move."""
-    return tuple((x.kind, x.chunk_ids, x.target, x.mtime_ns, x.mode) for x in _versions(one))
+    return tuple((x.kind, x.chunk_ids, x.target, x.mtime_ns, x.mode) for x in _live_versions(one))
 
 
-def _versions(one: ListedEntry) -> list[Loser]:
+def _live_versions(one: ListedEntry) -> list[Loser]:
     """Return the versions of a file or symlink except deletions, with the winner first."""
     others = [loser for loser in one.losers if not loser.deleted]
     is_folder = isinstance(one, FolderAdded)
