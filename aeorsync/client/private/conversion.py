@@ -24,7 +24,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.downloading import Progress
 from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
-from aeorsync.client.private.renewal import send_pieces
+from aeorsync.client.private.renewal import encrypt_and_upload
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
 from aeorsync.client.private.roots import PrivateRootFinder, roots_in
 from aeorsync.client.private.store import map_concurrently, require_authentic
@@ -233,7 +233,7 @@ class Conversion:
             if isinstance(change, CommitLink):
                 return change
             async with self._node.open(one.path, version=one.version) as download:
-                names = await send_pieces(download.read, target.store, self._report_progress)
+                names = await encrypt_and_upload(download.read, target.store, self._report_progress)
             return replace(change, chunk_ids=b"".join(names))
 
         for start in range(0, len(missing), _MAX_FILES_PER_COMMIT):

@@ -293,7 +293,7 @@ class _Copier:
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
         download = PrivateDownload(entry, source.key, source.pieces_of(old, one), 0, None)
         try:
-            piece_ids = await send_pieces(download.read, target.store, self._report_progress)
+            piece_ids = await encrypt_and_upload(download.read, target.store, self._report_progress)
         finally:
             await download.close()
         return replace(change, chunk_ids=b"".join(piece_ids))
@@ -303,7 +303,7 @@ class _Copier:
         self._progress(self._bytes_sent, None)
 
 
-async def send_pieces(
+async def encrypt_and_upload(
     read: Callable[[int], Awaitable[bytes]], target: EncryptedStore, count: Callable[[int], None]
 ) -> list[bytes]:
     """Encrypt and upload the data that ``read`` returns, and return the IDs of the pieces.
