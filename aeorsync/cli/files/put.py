@@ -31,7 +31,7 @@ from aeorsync.cli.private.opening import as_private, run_on_paths
 from aeorsync.cli.private.routing import unshown_roots
 from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.writing import WriteOptions
-from aeorsync.client.private.roots import PrivateRootFinder, roots_in
+from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import TreePath, join, parse
 from aeorsync.core.versions import Kind
@@ -203,7 +203,7 @@ class _Uploader:
         absolute, roots = load.scope.absolute, PrivateRootFinder(client)
         has_folders = any(one.fingerprint.kind is Kind.DIRECTORY for one in load.gives)
         if len(load.gives) > _FEW or has_folders:
-            found = await roots_in(client, absolute(""))
+            found = await find_roots_below(client, absolute(""))
         else:
             paths = [absolute(one.path) for one in load.gives]
             found = [path for path in paths if await roots.is_marker(path)]

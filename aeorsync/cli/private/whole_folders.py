@@ -13,7 +13,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Copied, Undeleted
-from aeorsync.client.private.roots import PrivateRootFinder, has_rules, roots_in
+from aeorsync.client.private.roots import PrivateRootFinder, has_rules, find_roots_below
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
@@ -63,7 +63,7 @@ async def _require_all_of_it(client: BaseClient, root: str, verb: str, *steps: l
 
 async def require_none_split(client: BaseClient, folder: str, verb: str) -> None:
     """Refuse the same for a plain folder with a private one in it."""
-    for root in [] if as_private(client) else await roots_in(client, folder):
+    for root in [] if as_private(client) else await find_roots_below(client, folder):
         if is_inside(TreePath(root), TreePath(folder)) and await has_rules(client, root):
             raise CommandError(
                 f"{folder} was not {verb}: it contains the private folder {root}, and this "

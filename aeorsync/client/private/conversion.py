@@ -26,7 +26,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.renewal import encrypt_and_upload
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
-from aeorsync.client.private.roots import PrivateRootFinder, roots_in
+from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
 from aeorsync.client.private.store import map_concurrently, require_authentic
 from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, delete_change
 from aeorsync.core import paths
@@ -173,7 +173,7 @@ class Conversion:
         """List the unencrypted folder. Raise an error if a purge would destroy uncopied data."""
         root = self._root
         if inner := [
-            one for one in await roots_in(self._node, root) if one.startswith(root + "/")
+            one for one in await find_roots_below(self._node, root) if one.startswith(root + "/")
         ]:
             raise ConflictError(
                 f"{root} was not converted: it contains the private folder {inner[0]}. Move "

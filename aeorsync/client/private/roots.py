@@ -97,7 +97,7 @@ class PrivateRootFinder:
         return self.seen[path]
 
 
-async def roots_in(calls: QueryCalls, folder: str) -> list[str]:
+async def find_roots_below(calls: QueryCalls, folder: str) -> list[str]:
     """Return the roots of all private folders below an unencrypted folder."""
     tail = _kdf("")
     with suppress(*_INACCESSIBLE):
