@@ -13,7 +13,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Copied, Undeleted
-from aeorsync.client.private.roots import PrivateRootFinder, has_rules, find_roots_below
+from aeorsync.client.private.roots import PrivateRootFinder, has_access_rules, find_roots_below
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
@@ -51,7 +51,7 @@ async def move(client: BaseClient, root: str, goal: str) -> int:
 
 async def _require_all_of_it(client: BaseClient, root: str, verb: str, *steps: list[str]) -> None:
     """Refuse a key that may leave a part behind; ``steps`` are the commands that do it anyway."""
-    if await has_rules(client, root):
+    if await has_access_rules(client, root):
         by_hand = " && ".join(shlex.join(["aeorsync", *step]) for step in steps)
         raise CommandError(
             f"{root} was not {verb}: this API key or its user has rules. Files hidden by them "
@@ -64,7 +64,7 @@ async def _require_all_of_it(client: BaseClient, root: str, verb: str, *steps: l
 async def require_none_split(client: BaseClient, folder: str, verb: str) -> None:
     """Refuse the same for a plain folder with a private one in it."""
     for root in [] if as_private(client) else await find_roots_below(client, folder):
-        if is_inside(TreePath(root), TreePath(folder)) and await has_rules(client, root):
+        if is_inside(TreePath(root), TreePath(folder)) and await has_access_rules(client, root):
             raise CommandError(
                 f"{folder} was not {verb}: it contains the private folder {root}, and this "
                 "API key or its user has rules. Files hidden by them would be left behind, "

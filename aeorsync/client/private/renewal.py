@@ -29,7 +29,7 @@ from aeorsync.client.private import vault
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.client.private.pieces import PrivateDownload
 from aeorsync.client.private.rewriting import rewrite_change, winning_version
-from aeorsync.client.private.roots import PrivateRootFinder, has_rules
+from aeorsync.client.private.roots import PrivateRootFinder, has_access_rules
 from aeorsync.client.private.store import EncryptedStore, map_concurrently, require_authentic
 from aeorsync.client.private.writing import Change, ListedEntry, deepest_first, delete_change
 from aeorsync.core import paths
@@ -90,7 +90,7 @@ async def unlock_for_renewal(node: BaseClient, root: str, passphrase: str) -> Un
             raise
         text = f"a renewal of {root} was interrupted; to finish it, enter the previous passphrase"
         raise PassphraseError(text) from error
-    if await has_rules(node, opened):
+    if await has_access_rules(node, opened):
         raise DeniedError(
             f"this API key or its user has rules that may hide part of {root}, and that part "
             "would be lost. Nothing was changed. Use an API key without rules"

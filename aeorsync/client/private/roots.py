@@ -106,7 +106,7 @@ async def find_roots_below(calls: QueryCalls, folder: str) -> list[str]:
     return []
 
 
-async def has_rules(calls: ReadCalls, root: str) -> bool:
+async def has_access_rules(calls: ReadCalls, root: str) -> bool:
     """Return whether access rules restrict the API key or its user, as for all except root.
 
     Paths hidden by rules appear to be missing, so no request can show whether the rules hide any
