@@ -79,12 +79,12 @@ class PrivateRootFinder:
 
     async def has_key_files(self, root: str) -> bool:
         """Return whether the encrypted store of a private folder exists."""
-        return await self._cached_stat(_kdf(root)) is not None
+        return await self._cached_stat(_kdf_path(root)) is not None
 
     async def was_root(self, path: str) -> bool:
         """Return whether the trash has a private folder that was deleted or moved from a path."""
         with suppress(*_INACCESSIBLE):
-            query = {"path": _kdf(path), "limit": "1"}
+            query = {"path": _kdf_path(path), "limit": "1"}
             return bool((await self._calls.call("GET", "/files/deleted", query=query))["items"])
         return False
 
@@ -99,7 +99,7 @@ class PrivateRootFinder:
 
 async def find_roots_below(calls: QueryCalls, folder: str) -> list[str]:
     """Return the roots of all private folders below an unencrypted folder."""
-    tail = _kdf("")
+    tail = _kdf_path("")
     with suppress(*_INACCESSIBLE):
         found = calls.query(folder, glob=f"/**/*{path_to_literal_glob(tail)}")
         return [one.path.removesuffix(tail) async for one in found]
@@ -118,7 +118,7 @@ async def has_access_rules(calls: ReadCalls, root: str) -> bool:
     return True
 
 
-def _kdf(root: str) -> str:
+def _kdf_path(root: str) -> str:
     return f"{store_of(root)}/{layout.KDF}"
 
 
