@@ -42,7 +42,7 @@ class Diary:
     def __init__(self, node: NodeProcess, root: str, base: Path) -> None:
         self.node, self.root, self.base = node, root, base
         self.key = FolderKey(random.Random(root).randbytes(32))
-        self.store = vault.store_of(root)
+        self.store = vault.store_path(root)
         self.homes = 0
         kdf = msgspec.json.encode(Kdf(1, self.key.id, bytes(16)))
         self.call(lambda client: client.put(f"{self.store}/{layout.KDF}", kdf))

@@ -60,7 +60,9 @@ async def _list_matching_names(context: typer.Context, folder: str, start: str) 
     node = server_of(context)
     async with TreeCalls(connect(node.url, node.key, node.cluster_ca), _DEADLINE_S) as client:
         found: list[str] = []
-        if await PrivateRootFinder(client.beside(ReadCalls)).containing_root(folder, is_folder=True):
+        if await PrivateRootFinder(client.beside(ReadCalls)).containing_root(
+            folder, is_folder=True
+        ):
             return found  # what was typed is a private name
         # Names that begin with `start` stand together, after `start` without its last letter.
         async with aclosing(client.list(folder, after=start[:-1])) as entries:

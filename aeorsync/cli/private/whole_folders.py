@@ -13,7 +13,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.private.opening import as_private
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Copied, Undeleted
-from aeorsync.client.private.roots import PrivateRootFinder, has_access_rules, find_roots_below
+from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below, has_access_rules
 from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside

@@ -70,7 +70,7 @@ def invite(where: ServerPath, name: str, *, as_json: bool) -> None:
         await vault.add_slot(store.node, store.root, store.key, generated, name)
 
     _run_on_store(where, add)
-    store = _path_to_glob(vault.store_of(where.path))
+    store = _path_to_glob(vault.store_path(where.path))
     rules = [f"{_path_to_glob(where.path)}=-r--l---", f"{store}=crudl---", f"{store}/**=crudl---"]
     if as_json:
         say_json({"path": where.path, "name": name, "passphrase": generated, "rules": rules})
@@ -148,7 +148,9 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
     root = where.path
     _require_root(where)
     old = ask_passphrase(root)
-    begun = run_with_client(where.node, lambda client: renewal.unlock_for_renewal(client, root, old))
+    begun = run_with_client(
+        where.node, lambda client: renewal.unlock_for_renewal(client, root, old)
+    )
     confirm(
         f"Upload all of {printable(root)} again with a new key? All passphrases become "
         "invalid, and every machine that syncs it must be set up again.",
@@ -170,7 +172,8 @@ def renew(where: ServerPath, *, is_agreed: bool, as_json: bool) -> None:
             tell(done)
 
         run_with_client(
-            where.node, lambda client: renewal.renew_key(client, begun, new, shown.told(root), finish)
+            where.node,
+            lambda client: renewal.renew_key(client, begun, new, shown.told(root), finish),
         )
 
 

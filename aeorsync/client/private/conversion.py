@@ -85,8 +85,8 @@ class Conversion:
         has_store = await roots.has_key_files(self._root)
         if not (has_store or await roots.is_folder(self._root)):
             raise NotFoundError(f"{self._root} is not a folder on the node; nothing was changed")
-        if not has_store and await self._node.exists(vault.store_of(self._root)):
-            store = vault.store_of(self._root)
+        if not has_store and await self._node.exists(vault.store_path(self._root)):
+            store = vault.store_path(self._root)
             raise ConflictError(f"{store} already exists; nothing was changed. Rename it first")
         await self._list_plaintext()
         return not (has_store or await roots.has_key_files(self._staging))
@@ -120,11 +120,13 @@ class Conversion:
                 for path, one in encrypted_entries.items()
                 if not _has_equal_version(one, source.get(path))
             ]
-            await target.apply([delete_change(encrypted_entries[path])] for path in deepest_first(stale))
+            await target.apply(
+                [delete_change(encrypted_entries[path])] for path in deepest_first(stale)
+            )
             await self._encrypt_missing(source, target)
         if await PrivateRootFinder(self._node).is_marker(self._staging):
             await self._node.delete(self._staging)
-        await self._node.move(vault.store_of(self._staging), vault.store_of(self._root))
+        await self._node.move(vault.store_path(self._staging), vault.store_path(self._root))
 
     async def finish(self, key: FolderKey, purge: PurgeRequests) -> None:
         """Run steps 3 to 5.
@@ -150,7 +152,9 @@ class Conversion:
                     f"{self._root}{missing[0]} is missing from the encrypted copy, so nothing "
                     "was purged. Run the same command again"
                 )
-            self.files = sum(not isinstance(one, FolderAdded) for one in encrypted_entries.values())
+            self.files = sum(
+                not isinstance(one, FolderAdded) for one in encrypted_entries.values()
+            )
             if (seen is None or await purge.run(seen)) and await self._write_marker():
                 return
         raise ConflictError(
@@ -220,7 +224,9 @@ class Conversion:
         """Encrypt the entries that the target does not have."""
         encrypted_entries = await _list_encrypted(target)
         missing = [
-            entry_path for entry_path in deepest_first(source) if not _has_equal_version(encrypted_entries.get(entry_path), source[entry_path])
+            entry_path
+            for entry_path in deepest_first(source)
+            if not _has_equal_version(encrypted_entries.get(entry_path), source[entry_path])
         ][::-1]
         for path in missing:
             target.store.server.hide(target.root + path)  # raises if the path is too long
@@ -233,11 +239,15 @@ class Conversion:
             if isinstance(change, CommitLink):
                 return change
             async with self._node.open(one.path, version=one.version) as download:
-                names = await encrypt_and_upload(download.read, target.store, self._report_progress)
+                names = await encrypt_and_upload(
+                    download.read, target.store, self._report_progress
+                )
             return replace(change, chunk_ids=b"".join(names))
 
         for start in range(0, len(missing), _MAX_FILES_PER_COMMIT):
-            changes = await map_concurrently(encrypt_entry, missing[start : start + _MAX_FILES_PER_COMMIT])
+            changes = await map_concurrently(
+                encrypt_entry, missing[start : start + _MAX_FILES_PER_COMMIT]
+            )
             await target.apply(([one] for one in changes), "keep")
 
     def _report_progress(self, size: int) -> None:
@@ -266,7 +276,9 @@ def _has_equal_version(encrypted: ListedEntry | None, plain: ListedEntry | None)
         return isinstance(encrypted, FolderAdded) and isinstance(plain, FolderAdded)
     versions = [winning_version(encrypted), *(one for one in encrypted.losers if not one.deleted)]
     wanted = _content_identity(winning_version(plain))
-    return any(_content_identity(require_authentic(encrypted.path, one)) == wanted for one in versions)
+    return any(
+        _content_identity(require_authentic(encrypted.path, one)) == wanted for one in versions
+    )
 
 
 def _content_identity(version: Loser) -> tuple[object, ...]:

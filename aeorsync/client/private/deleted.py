@@ -41,7 +41,9 @@ class PrivateTrashLookup:
         """Return the response that `SyncCalls.deleted` would give for an unencrypted folder."""
         paths = await bridge.run(self._by_encrypted_path, request.paths)
         wanted = await bridge.run(self._by_encrypted_path, list(request.versions))
-        versions = {encrypted_path: request.versions[path] for encrypted_path, path in wanted.items()}
+        versions = {
+            encrypted_path: request.versions[path] for encrypted_path, path in wanted.items()
+        }
         reply = await self._calls.deleted(TrashRequest(list(paths), versions))
         # Files deleted before the store was moved cannot be restored through this folder.
         items = [one for one in reply.items if one.path in paths and one.kept_at == one.path]

@@ -44,8 +44,8 @@ class DeletionRecords:
         self._calls = calls
         self._root = root
         self._key = key
-        self._folder = f"{vault.store_of(root)}/{layout.GONE}"
-        self._kdf = f"{vault.store_of(root)}/{layout.KDF}"
+        self._folder = f"{vault.store_path(root)}/{layout.GONE}"
+        self._kdf = f"{vault.store_path(root)}/{layout.KDF}"
         self._small_records: dict[str, tuple[str, Deletions]] = {}  # with their ETags, by path
         self._cursor: str | None = None
         self._read_at = float("-inf")
@@ -111,7 +111,11 @@ class DeletionRecords:
         for one in deletes:
             if history := Marked.parse(one.base or "").history:
                 seals.add_deletions(deletions, {self._path_id(one.path): history})
-        merged = self._small_records if deletions and len(self._small_records) >= _COMPACT_THRESHOLD else {}
+        merged = (
+            self._small_records
+            if deletions and len(self._small_records) >= _COMPACT_THRESHOLD
+            else {}
+        )
         for _, more in merged.values():
             seals.add_deletions(deletions, more)
         chunks = list(map(vault.as_chunk, seals.encrypt_deletions(self._key, deletions)))

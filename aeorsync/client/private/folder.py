@@ -80,7 +80,9 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         found = await self._node.conflicts(consistency=consistency)
         by_path = {path: one for one in found if (path := self._server.show(one.path))}
         order = sorted(by_path, key=lambda path: path.split("/"))
-        return await map_concurrently(lambda path: self._decrypt_conflict(path, by_path[path]), order)
+        return await map_concurrently(
+            lambda path: self._decrypt_conflict(path, by_path[path]), order
+        )
 
     async def conflict(self, path: str, *, consistency: Consistency | None = None) -> Conflict:
         """Return the conflict at a path.
@@ -89,7 +91,9 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         """
         full_path = self._require_inside(path)
         with self._server.plainly():
-            found = await self._node.conflict(self._server.hide(full_path), consistency=consistency)
+            found = await self._node.conflict(
+                self._server.hide(full_path), consistency=consistency
+            )
         return await self._decrypt_conflict(full_path, found)
 
     async def _decrypt_conflict(self, path: str, conflict: Conflict) -> Conflict:
@@ -99,7 +103,9 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
                 return version
             one = await self._version_entry(path, version.id)
             if one is None or isinstance(one, ForgedEntry):
-                return replace(version, kind=version.kind if one is None else FORGED_KIND, target=None)
+                return replace(
+                    version, kind=version.kind if one is None else FORGED_KIND, target=None
+                )
             return replace(
                 version,
                 kind=one.kind,
@@ -202,12 +208,16 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             raise PreconditionError(f"{full_path} was changed concurrently; try again")
         others = [one for one in versions if one is not chosen_version and not one.deleted]
         copies = {} if name is None else await self._choose_copy_paths(full_path, name, others)
-        changes = [await self._rewrite_change(full_path, one, to, "") for to, one in copies.items()]
+        changes = [
+            await self._rewrite_change(full_path, one, to, "") for to, one in copies.items()
+        ]
         if chosen_version.deleted or chosen_version is folder:
             changes.append(CommitDelete(path=full_path, base=current.etag))
         else:
             changes.append(
-                await self._rewrite_change(full_path, chosen_version, full_path, current.etag or "")
+                await self._rewrite_change(
+                    full_path, chosen_version, full_path, current.etag or ""
+                )
             )
         [reply] = await self.apply([changes], consistency=consistency)
         ids = {

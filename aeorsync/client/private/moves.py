@@ -48,7 +48,9 @@ class MoveFinder:
 
         ``present`` lists the files that are currently at and below the path.
         """
-        deleted_paths = (one.path for one in self._deleted if f"{one.path}/".startswith(f"{path}/"))
+        deleted_paths = (
+            one.path for one in self._deleted if f"{one.path}/".startswith(f"{path}/")
+        )
         for file in islice(dict.fromkeys((*present, *deleted_paths)), _MAX_FILES):
             inside = file[len(path) :]
             if source := await self._previous_file_path(file, inside):

@@ -138,7 +138,11 @@ class PrivateHistoryCalls(PrivateWrites):
         with self._server.plainly():
             some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
         shown = ((self._server.show(one.path), one) for one in some)
-        return [replace(one, path=full_path, name=full_path.rpartition("/")[2]) for full_path, one in shown if full_path]
+        return [
+            replace(one, path=full_path, name=full_path.rpartition("/")[2])
+            for full_path, one in shown
+            if full_path
+        ]
 
     async def _last_deleted(self, path: str) -> tuple[Entry, VersionSelector] | None:
         """Return the most recently deleted version of a path, or None if its content is gone."""
@@ -169,7 +173,9 @@ class PrivateHistoryCalls(PrivateWrites):
 
         async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
-            return (_folder_entry(one.path), NOW) if is_folder else await self._last_deleted(one.path)
+            return (
+                (_folder_entry(one.path), NOW) if is_folder else await self._last_deleted(one.path)
+            )
 
         found = dict(
             zip((one.path for one in some), await map_concurrently(last, some), strict=True)
@@ -187,7 +193,11 @@ class PrivateHistoryCalls(PrivateWrites):
         await self._apply_restore(wanted, {}, consistency)
         restored = deepest_first(wanted)[::-1]
         return Undeleted(
-            path=full_path, changed=len(restored), paths=restored, missing=missing, taken=sorted(blocked)
+            path=full_path,
+            changed=len(restored),
+            paths=restored,
+            missing=missing,
+            taken=sorted(blocked),
         )
 
     # Versions, snapshots and point-in-time restores
@@ -228,7 +238,11 @@ class PrivateHistoryCalls(PrivateWrites):
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
         wanted: _RestoreTargets = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
-            **{one: (old, state) for one, old in then.items() if not _is_same_version(old, now.get(one))},
+            **{
+                one: (old, state)
+                for one, old in then.items()
+                if not _is_same_version(old, now.get(one))
+            },
         }
         before = await self._apply_restore(wanted, now, consistency)
         kept = []
@@ -259,7 +273,9 @@ class PrivateHistoryCalls(PrivateWrites):
         is_new = (
             reported and not unknown and path != self.root and _was_created_later(reported, now)
         )
-        if is_new and (moved := await self._differences_before_move(path, at, now, check_content=check)):
+        if is_new and (
+            moved := await self._differences_before_move(path, at, now, check_content=check)
+        ):
             (reported, unknown), earliest = moved, None
         conflicts = await self._server.look_up(
             one.path for one in reported if one.path in now and now[one.path].conflict
@@ -340,7 +356,9 @@ class PrivateHistoryCalls(PrivateWrites):
             reply = await self._differences_since(candidate, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _was_created_later(reported, current):
-                return _map_to_new_path(candidate, reported, unknown, path, now, is_gone=top is None)
+                return _map_to_new_path(
+                    candidate, reported, unknown, path, now, is_gone=top is None
+                )
         return None
 
     async def _differences_since(self, path: str, at: Moment, *, check_content: bool) -> Restored:
@@ -422,7 +440,10 @@ class PrivateHistoryCalls(PrivateWrites):
             return [*versions, await self._prepare_rewrite(path, *then, base)]
 
         written = await map_concurrently(lambda one: write(*one), reversed(writes))
-        steps: list[Step] = [*([one] for one in deletes), *(one for one in written if len(one) == 1)]
+        steps: list[Step] = [
+            *([one] for one in deletes),
+            *(one for one in written if len(one) == 1),
+        ]
         conflicts = [one for one in written if len(one) > 1]
         await self.apply(steps, consistency=consistency)
         await self.apply(conflicts, "keep", consistency)
@@ -479,7 +500,9 @@ def _map_to_new_path(
     """Map the differences at an old path to the path that it was moved to."""
     moved_unknown = [path + one[len(origin) :] for one in unknown]
     # Nodes keep no history of directories, so the moved directory itself is kept.
-    new = now.keys() - {*moved_unknown} - ({path} if path in now and now[path].is_folder else set())
+    new = (
+        now.keys() - {*moved_unknown} - ({path} if path in now and now[path].is_folder else set())
+    )
     found = {one: MomentChange(path=one, change="gone") for one in new}
     for one in changes:
         target = path + one.path[len(origin) :]

@@ -159,7 +159,10 @@ class PrivateDownload(Download):
 
         Batches start small after a seek, because another seek may follow.
         """
-        end, batch_size = len(self._encrypted_pieces.ids), PIECES_PER_FETCH if self._is_whole else 1
+        end, batch_size = (
+            len(self._encrypted_pieces.ids),
+            PIECES_PER_FETCH if self._is_whole else 1,
+        )
         while index < end:
             yield await self._encrypted_pieces.fetch(range(index, min(index + batch_size, end)))
             index, batch_size = index + batch_size, min(2 * batch_size, PIECES_PER_FETCH)

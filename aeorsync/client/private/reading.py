@@ -103,13 +103,19 @@ class PrivateReadCalls(BaseClient):
         """Return the metadata of a path. Raises `ForgedError` if authentication fails."""
         full_path, state = self._require_inside(path), VersionSelector(version, snapshot, fork)
         await self._catch_up_with_quorum(full_path, consistency)
-        found = await (self._follow_symlinks(full_path, state) if follow else self.store.look(full_path, state))
+        found = await (
+            self._follow_symlinks(full_path, state)
+            if follow
+            else self.store.look(full_path, state)
+        )
         return replace(found.genuine().entry, path=full_path, name=paths.name(full_path))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
         return (
-            await self._follow_symlinks(self._require_inside(path), VersionSelector(None, snapshot, fork))
+            await self._follow_symlinks(
+                self._require_inside(path), VersionSelector(None, snapshot, fork)
+            )
         ).entry.path
 
     async def _follow_symlinks(
@@ -119,7 +125,9 @@ class PrivateReadCalls(BaseClient):
         for _ in range(MAX_LINK_HOPS + 1):
             look_up = self.store.look
             found = await (
-                look_up(current, state, SMALL_VERSION_SIZE) if with_content else look_up(current, state)
+                look_up(current, state, SMALL_VERSION_SIZE)
+                if with_content
+                else look_up(current, state)
             )
             if found.entry.target is None:
                 return found
@@ -148,7 +156,9 @@ class PrivateReadCalls(BaseClient):
         full_path = self._require_inside(path)
         await self._catch_up_with_quorum(full_path, consistency)
         found = (
-            await self._follow_symlinks(full_path, VersionSelector(version, snapshot, fork), with_content=True)
+            await self._follow_symlinks(
+                full_path, VersionSelector(version, snapshot, fork), with_content=True
+            )
         ).genuine()
         if found.entry.is_folder:
             raise BadRequestError(f"{full_path} is a directory, not a file")
@@ -166,14 +176,18 @@ class PrivateReadCalls(BaseClient):
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
     ) -> AsyncGenerator[Sequence[Entry], None]:
-        state = VersionSelector(None, _str_or_none(query.get("snapshot")), _str_or_none(query.get("fork")))
+        state = VersionSelector(
+            None, _str_or_none(query.get("snapshot")), _str_or_none(query.get("fork"))
+        )
         name, depth = _str_or_none(query.get("name")), int(query.get("depth") or 0)
         folder, remote = await self._list_encrypted(
             path, state, consistency, is_deep=bool(depth or name)
         )
         names = {one: one[len(folder) + 1 :].split("/") for one in remote}
         after_parts = start.removeprefix(f"{folder}/").split("/")
-        wanted = [one for one in _match_glob(remote, query.get("glob")) if names[one] > after_parts]
+        wanted = [
+            one for one in _match_glob(remote, query.get("glob")) if names[one] > after_parts
+        ]
         if name is not None:
             wanted = [one for one in wanted if paths.fold(name) in paths.fold(names[one][-1])]
         elif depth:
@@ -215,7 +229,9 @@ class PrivateReadCalls(BaseClient):
 
         async def read(encrypted_path: str) -> list[Entry]:
             with suppress(NotFoundError), self._server.plainly():  # it was deleted meanwhile
-                entries = self._node.list(encrypted_path, after="", snapshot=state.snapshot, fork=state.fork)
+                entries = self._node.list(
+                    encrypted_path, after="", snapshot=state.snapshot, fork=state.fork
+                )
                 return [one async for one in entries]
             return []
 

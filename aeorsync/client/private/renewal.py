@@ -126,9 +126,11 @@ async def renew_key(
         if not is_aside:
             await copier.mirror(old, new)
             await old.require_key()
-            await node.move(vault.store_of(root), vault.store_of(aside.root))
+            await node.move(vault.store_path(root), vault.store_path(aside.root))
         await copier.mirror(aside, new)
-        await node.put(f"{vault.store_of(aside.root)}/{_SUCCESSOR_FILE}", new.store.key.id.encode())
+        await node.put(
+            f"{vault.store_path(aside.root)}/{_SUCCESSOR_FILE}", new.store.key.id.encode()
+        )
         await _swap_stores(old, aside, new, copier)
     await _require_successor(aside, root)
     key, own = await vault.unlock(node, root, passphrase)
@@ -139,13 +141,13 @@ async def renew_key(
             copier.files, copier.size, await _create_passphrases(aside, root, key, unlocked.label)
         )
     )
-    await node.delete(vault.store_of(aside.root), recursive=True)
+    await node.delete(vault.store_path(aside.root), recursive=True)
 
 
 async def _require_successor(aside: EncryptedStore, root: str) -> None:
     """Raise `ConflictError` unless the folder at ``root`` is the old store's successor."""
     with suppress(NotFoundError):
-        successor = await aside.node.read(f"{vault.store_of(aside.root)}/{_SUCCESSOR_FILE}")
+        successor = await aside.node.read(f"{vault.store_path(aside.root)}/{_SUCCESSOR_FILE}")
         if successor == (await vault.read_kdf(aside.node, root)).key.encode():
             return
     raise ConflictError(
@@ -172,10 +174,10 @@ async def _swap_stores(
     old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: "_Copier"
 ) -> None:
     """Move the new store into place, after copying any late writes from that location."""
-    node, store = old.node, vault.store_of(old.root)
+    node, store = old.node, vault.store_path(old.root)
     for _ in range(_MAX_ATTEMPTS):
         with suppress(ConflictError):
-            await node.move(vault.store_of(new.root), store)
+            await node.move(vault.store_path(new.root), store)
             return
         if await PrivateRootFinder(node).has_key_files(old.root):
             break
@@ -190,7 +192,7 @@ async def _swap_stores(
         with suppress(ConflictError, BadRequestError):
             await node.commit(CommitRequest(deletes=deletion))
     raise ConflictError(
-        f"{store} already exists. The folder is safe in {vault.store_of(aside.root)}; move "
+        f"{store} already exists. The folder is safe in {vault.store_path(aside.root)}; move "
         "the existing entry elsewhere, then renew the folder again"
     )
 
@@ -293,7 +295,9 @@ class _Copier:
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
         download = PrivateDownload(entry, source.key, source.pieces_of(old, one), 0, None)
         try:
-            piece_ids = await encrypt_and_upload(download.read, target.store, self._report_progress)
+            piece_ids = await encrypt_and_upload(
+                download.read, target.store, self._report_progress
+            )
         finally:
             await download.close()
         return replace(change, chunk_ids=b"".join(piece_ids))

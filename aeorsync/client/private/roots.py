@@ -113,13 +113,15 @@ async def has_access_rules(calls: ReadCalls, root: str) -> bool:
     part of this private folder.
     """
     with suppress(NotFoundError, DeniedError):
-        keys = await calls.call("GET", url_path("/files", f"{store_of(root)}/{layout.KEYS}") + "/")
+        keys = await calls.call(
+            "GET", url_path("/files", f"{store_path(root)}/{layout.KEYS}") + "/"
+        )
         return all("effective_permissions" in one for one in keys["items"])
     return True
 
 
 def _kdf_path(root: str) -> str:
-    return f"{store_of(root)}/{layout.KDF}"
+    return f"{store_path(root)}/{layout.KDF}"
 
 
 # Lookups for the sync client
@@ -140,7 +142,7 @@ async def find_root(calls: "SyncCalls", path: str) -> str | None:
     return None
 
 
-def store_of(root: str) -> str:
+def store_path(root: str) -> str:
     """Return the path of the folder that holds the encrypted data on the node."""
     return root + layout.SUFFIX
 

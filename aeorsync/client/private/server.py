@@ -125,7 +125,7 @@ class PrivateServer:
         self.root = root
         self.key = key
         self._calls = calls
-        self._store = vault.store_of(root)
+        self._store = vault.store_path(root)
         self._writer = writer
         self._part = part or root
         self._clock = SystemClock() if clock is None else clock

@@ -15,7 +15,7 @@ from aeorsync.client.calls.changes import diff_pages
 from aeorsync.client.calls.downloading import DownloadCalls
 from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import uncompressed_bytes
-from aeorsync.client.private.roots import store_of as store_of  # noqa: PLC0414
+from aeorsync.client.private.roots import store_path as store_path  # noqa: PLC0414
 from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout
@@ -86,8 +86,8 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
     kdf = Kdf(FORMAT, key.id, randomness.token_bytes(SALT_SIZE))
     files = {
         root: (layout.MARKER_CONTENT, layout.MARKER_TYPE),
-        f"{store_of(root)}/{layout.IGNORE_FILE}": _IGNORE_ALL,
-        f"{store_of(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
+        f"{store_path(root)}/{layout.IGNORE_FILE}": _IGNORE_ALL,
+        f"{store_path(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
         **await _slot_file(root, key, kdf, passphrase, FIRST),
         **await _slot_file(root, key, kdf, recovery, RECOVERY),
     }
@@ -104,7 +104,7 @@ async def require_unused_path(calls: SyncCalls, root: str) -> None:
         raise BadRequestError("the top folder cannot be private; name a folder in it")
     if (
         await list_changes(
-            calls, [path_to_literal_glob(root), path_to_literal_glob(store_of(root))]
+            calls, [path_to_literal_glob(root), path_to_literal_glob(store_path(root))]
         )
         != Changes()
     ):
@@ -113,7 +113,7 @@ async def require_unused_path(calls: SyncCalls, root: str) -> None:
 
 def _exists_error(root: str) -> ConflictError:
     return ConflictError(
-        f"{root} or {store_of(root)} exists already. Nothing was changed. To make an existing"
+        f"{root} or {store_path(root)} exists already. Nothing was changed. To make an existing"
         f" folder private: aeorsync private convert FOLDER {shlex.quote(root)}"
     )
 
@@ -179,7 +179,7 @@ def owner(label: str) -> str:
 async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
     """Read a folder's ``kdf.json`` in one request."""
     try:
-        return parse_kdf(root, await calls.read(f"{store_of(root)}/{layout.KDF}"))
+        return parse_kdf(root, await calls.read(f"{store_path(root)}/{layout.KDF}"))
     except NotFoundError:
         return parse_kdf(root, None)
 
@@ -187,10 +187,10 @@ async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
 async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]:
     """Return a folder's ``kdf.json`` and its readable key slots."""
     files = await list_files(
-        calls, [path_to_literal_glob(f"{store_of(root)}/{layout.KEYS}") + "/*"]
+        calls, [path_to_literal_glob(f"{store_path(root)}/{layout.KEYS}") + "/*"]
     )
     data = await read_small(calls, files)
-    kdf = parse_kdf(root, data.pop(f"{store_of(root)}/{layout.KDF}", None))
+    kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF}", None))
     members = []
     for file in files:
         with suppress(KeyError, *UNREADABLE):
@@ -203,7 +203,7 @@ def parse_kdf(root: str, data: bytes | None) -> Kdf:
     """Parse ``kdf.json``. None means that the folder has no such file."""
     if data is None:
         raise OtherFolderError(
-            f"the node shows no private folder {root}: {store_of(root)} was moved or deleted, or"
+            f"the node shows no private folder {root}: {store_path(root)} was moved or deleted, or"
             " this API key may not read it. Nothing was changed"
         )
     try:
@@ -246,7 +246,7 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
     Raises:
         OtherFolderError: An unencrypted folder is at the path of the marker file.
     """
-    ignore_file = f"{store_of(root)}/{layout.IGNORE_FILE}"
+    ignore_file = f"{store_path(root)}/{layout.IGNORE_FILE}"
     there = await list_changes(
         calls, [path_to_literal_glob(root), path_to_literal_glob(ignore_file)]
     )
@@ -283,7 +283,7 @@ async def _slot_file(
         raise BadRequestError(NOT_UTF8)
     stretched = await bridge.run(kdf.stretch, passphrase)
     slot = Slot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
-    path = f"{store_of(root)}/{layout.KEYS}/{randomness.token_hex(8)}.json"
+    path = f"{store_path(root)}/{layout.KEYS}/{randomness.token_hex(8)}.json"
     return {path: (msgspec.json.encode(slot), _JSON)}
 
 
