@@ -76,7 +76,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         self._waiter: asyncio.Future[None] | None = None
 
     @property
-    def is_free(self) -> bool:
+    def is_reusable(self) -> bool:
         """Whether another request may be sent."""
         is_open = not self._transport.is_closing() and self._failure is None
         return is_open and self._is_complete and self._is_sent and self._keeps_alive

@@ -138,7 +138,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             return
         self._busy.discard(line)
         self._liveness.end(line)
-        if line.is_free and len(self._idle) < self.size:
+        if line.is_reusable and len(self._idle) < self.size:
             line.since = asyncio.get_running_loop().time()
             line.is_used = True
             self._idle.append(line)
@@ -151,7 +151,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         oldest = asyncio.get_running_loop().time() - self.keep_s
         while self._idle:
             line = self._idle.pop()
-            if line.origin == origin and line.since >= oldest and line.is_free:
+            if line.origin == origin and line.since >= oldest and line.is_reusable:
                 return line
             line.abort()
         return None
@@ -161,7 +161,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         for line in self._idle:
             line.abort()
         self._idle.clear()
-        if new_connection is not None and new_connection.is_free:
+        if new_connection is not None and new_connection.is_reusable:
             new_connection.since = asyncio.get_running_loop().time()
             self._idle.append(new_connection)
 

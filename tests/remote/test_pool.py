@@ -76,7 +76,7 @@ async def test_idle_connections_are_kept_warm_and_not_used_once_the_peer_has_clo
         assert (pool.size, pool.keep_s >= 60) == (connection._DEFAULT_POOL_SIZE, True)
         [idle] = pool._idle
         writers[0].close()
-        await until(lambda: not idle.is_free)
+        await until(lambda: not idle.is_reusable)
         await way.call("GET", "/")
     assert len(server.seen) == 2
 
