@@ -114,7 +114,7 @@ class Http1Connection(asyncio.BufferedProtocol):
         while not self._has_head:
             await self._wait_for_event(read_s, httpx.ReadTimeout)
 
-    async def body(self, read_s: float | None) -> AsyncIterator[bytes]:
+    async def iter_body(self, read_s: float | None) -> AsyncIterator[bytes]:
         """Yield the pieces of the response body as they arrive."""
         while True:
             while self._pieces:

@@ -172,7 +172,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             await line.send_request(
                 httpx.Request("OPTIONS", url.copy_with(raw_path=b"/")), None, None
             )
-            async for _ in line.body(None):
+            async for _ in line.iter_body(None):
                 pass
             if line.proxy is not None and line.status >= _PROXY_ERROR_STATUS:
                 raise httpx.ReadError(f"{line.proxy} cannot reach the server")  # noqa: TRY301
@@ -310,7 +310,7 @@ class _ResponseBody(httpx.AsyncByteStream):
         self._read_s = read_s
 
     def __aiter__(self) -> AsyncIterator[bytes]:
-        return self._line.body(self._read_s)
+        return self._line.iter_body(self._read_s)
 
     async def aclose(self) -> None:
         self._pool.end(self._line, self._semaphore)
