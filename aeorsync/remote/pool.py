@@ -139,7 +139,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._busy.discard(line)
         self._liveness.end(line)
         if line.is_reusable and len(self._idle) < self.size:
-            line.since = asyncio.get_running_loop().time()
+            line.idle_since = asyncio.get_running_loop().time()
             line.is_used = True
             self._idle.append(line)
         else:
@@ -151,7 +151,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         oldest = asyncio.get_running_loop().time() - self.keep_s
         while self._idle:
             line = self._idle.pop()
-            if line.origin == origin and line.since >= oldest and line.is_reusable:
+            if line.origin == origin and line.idle_since >= oldest and line.is_reusable:
                 return line
             line.abort()
         return None
@@ -162,7 +162,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             line.abort()
         self._idle.clear()
         if new_connection is not None and new_connection.is_reusable:
-            new_connection.since = asyncio.get_running_loop().time()
+            new_connection.idle_since = asyncio.get_running_loop().time()
             self._idle.append(new_connection)
 
     async def _probe(self, url: httpx.URL) -> Http1Connection:
