@@ -121,7 +121,7 @@ class LivenessCheck:
         """Whether the server recently failed to respond to a probe."""
         return asyncio.get_running_loop().time() < self._unresponsive_until
 
-    def begin(self, line: Http1Connection, request: httpx.Request) -> None:
+    def begin_exchange(self, line: Http1Connection, request: httpx.Request) -> None:
         """Check an exchange from now on; ask for ``100 Continue`` if it has a body."""
         if (
             has_body(request)

@@ -110,7 +110,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             self._busy.add(line)
             if self._members is not None and line.serial is not None:
                 self._members.check_not_revoked(line.serial)
-            self._liveness.begin(line, request)
+            self._liveness.begin_exchange(line, request)
             await line.send_request(request, limits.get("read"), limits.get("write"))
             self._liveness.check_response(line)
         except BaseException:
