@@ -145,7 +145,7 @@ class LivenessCheck:
             self._expects_continue = False
             raise httpx.ReadError("a proxy or the server rejects Expect: 100-continue")
 
-    def end(self, line: Http1Connection) -> None:
+    def end_exchange(self, line: Http1Connection) -> None:
         """Stop checking an exchange."""
         self._exchanges.pop(line, None)
         self.sends_continue = self.sends_continue or line.got_continue

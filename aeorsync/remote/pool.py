@@ -137,7 +137,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         if line is None:
             return
         self._busy.discard(line)
-        self._liveness.end(line)
+        self._liveness.end_exchange(line)
         if line.is_reusable and len(self._idle) < self.size:
             line.idle_since = asyncio.get_running_loop().time()
             line.is_used = True
