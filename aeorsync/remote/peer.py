@@ -143,7 +143,7 @@ class PeerClient:
         """Close all connections."""
         await self.connection.close()
 
-    async def token(self, api_key: str) -> str:
+    async def log_in(self, api_key: str) -> str:
         """Log in with an API key, and return the token."""
         return (await self._post("/auth/token", _TokenRequest(api_key), _TokenReply)).token
 

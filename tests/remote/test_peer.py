@@ -178,7 +178,7 @@ async def test_events_are_yielded_in_order_and_unknown_events_are_skipped() -> N
     "ask",
     [
         lambda remote: remote.clock(5),
-        lambda remote: remote.token("aeor_k_x"),
+        lambda remote: remote.log_in("aeor_k_x"),
         lambda remote: remote.join(JoinRequest("http://me")),
     ],
     ids=["clock", "token", "join"],
@@ -194,7 +194,7 @@ def test_malformed_response_is_rejected(
 @pytest.mark.parametrize(
     ("ask", "question", "answer", "result"),
     [
-        (lambda remote: remote.token("k"), {"api_key": "k"}, {"token": "t", "expires_in": 5}, "t"),
+        (lambda remote: remote.log_in("k"), {"api_key": "k"}, {"token": "t", "expires_in": 5}, "t"),
         (lambda remote: remote.wake(9), {"node_id": 9}, {"accepted": True}, ANY),
         (
             lambda remote: remote.leave(9, 5, 9.0),

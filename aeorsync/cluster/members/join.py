@@ -204,7 +204,7 @@ async def token_for(address: str, secret: str, dial: Dial) -> str:
         return secret
     remote = dial(address, None)
     try:
-        return await remote.token(secret)
+        return await remote.log_in(secret)
     finally:
         await remote.close()
 
