@@ -151,7 +151,7 @@ class PeerClient:
         """Ask to become a member of the peer's cluster."""
         return await self._post(f"/sync/join{query}", request, JoinReply)
 
-    async def clock(self, now_ms: int, deadline_s: float = PROBE_TIMEOUT_S) -> ClockReply:
+    async def probe_clock(self, now_ms: int, deadline_s: float = PROBE_TIMEOUT_S) -> ClockReply:
         """Ask for the peer's time and node id."""
         return await self._post("/sync/clock", ClockRequest(now_ms), ClockReply, deadline_s)
 

@@ -221,7 +221,7 @@ class Joiner:
             start_time=terms.start_time,
             direction=terms.direction and reverse_direction(terms.direction),
         )
-        node_id = (await remote.clock(0)).node_id
+        node_id = (await remote.probe_clock(0)).node_id
         terms = msgspec.structs.replace(terms, start_time=UNSET)
         async with self._provisional_peer_connection(address, terms, node_id):
             await remote.connection.call(

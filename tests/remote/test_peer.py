@@ -177,7 +177,7 @@ async def test_events_are_yielded_in_order_and_unknown_events_are_skipped() -> N
 @pytest.mark.parametrize(
     "ask",
     [
-        lambda remote: remote.clock(5),
+        lambda remote: remote.probe_clock(5),
         lambda remote: remote.log_in("aeor_k_x"),
         lambda remote: remote.join(JoinRequest("http://me")),
     ],

@@ -500,7 +500,7 @@ async def fetch_node_id(context: LinkContext, address: str) -> int | None:
     """Return the id of the node at an address; None if it does not respond in time."""
     remote = context.dial(address)
     try:
-        reply = await remote.clock(context.wall.now_ms(), deadline_s=IDENTIFY_TIMEOUT_S)
+        reply = await remote.probe_clock(context.wall.now_ms(), deadline_s=IDENTIFY_TIMEOUT_S)
     except AeorError:
         return None
     finally:

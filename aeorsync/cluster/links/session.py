@@ -421,7 +421,7 @@ class PeerClock:
         """Compare the clocks once; return the response, which includes the peer's node id."""
         self._beats = HEARTBEATS_PER_PROBE  # until it is answered
         began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
-        reply = await remote.clock(int(sent))
+        reply = await remote.probe_clock(int(sent))
         if not all(0 < reading <= _MAX_READING for reading in (reply.t1, reply.t2)):
             raise BadRequestError(f"{remote.address} responded with an impossible time")
         # The round trip is measured by the monotonic clock, since the wall clock may be set.

@@ -185,7 +185,7 @@ async def _request_join(
 async def _is_versionless(remote: PeerClient) -> bool:
     """Return whether a node is versionless, which shows in its lack of clock probes."""
     try:
-        await remote.clock(0)
+        await remote.probe_clock(0)
     except NotFoundError:
         return True
     except AeorError:

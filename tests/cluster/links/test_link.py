@@ -196,7 +196,7 @@ async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
         link.wake()
         await until(lambda: peer.count("/sync/chunks") == 2)
         for _ in range(3):
-            await link.remote.clock(1)
+            await link.remote.probe_clock(1)
         assert list(files(ours)) == ["/a"]
 
 
