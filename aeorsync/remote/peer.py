@@ -155,7 +155,7 @@ class PeerClient:
         """Ask for the peer's time and node id."""
         return await self._post("/sync/clock", ClockRequest(now_ms), ClockReply, deadline_s)
 
-    async def node_id(self) -> int | None:
+    async def fetch_node_id(self) -> int | None:
         """Request the node's ID in a way that all nodes support. Returns None if it has none."""
         response = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_TIMEOUT_S)
         return self._parse(response, _StatusReply).node_id

@@ -214,7 +214,7 @@ async def identify_peer(remote: PeerClient) -> AeordbPeer:
         raise UnavailableError(
             f"neither aeorsync nor AeorDB answers at {remote.address}; check the address"
         ) from error
-    node = await remote.node_id()
+    node = await remote.fetch_node_id()
     if node is None:
         return AeordbPeer(calls, "", None)
     return AeordbPeer(calls, str(node), node if is_id(node) else None)

@@ -318,7 +318,7 @@ async def _fetch_cluster_identity(
     # they accept a token that was signed with this node's key.
     remote = dial(address, ours)
     try:
-        await remote.node_id()
+        await remote.fetch_node_id()
     except (UnauthorizedError, DeniedError):
         return _Cluster("", frozenset(), is_ours=False)
     finally:
