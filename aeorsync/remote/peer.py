@@ -166,7 +166,7 @@ class PeerClient:
             "/sync/wake", WakeRequest(node_id, repair), WakeReply, PROBE_TIMEOUT_S
         )
 
-    async def seen(self, versions: dict[str, Held]) -> SeenReply:
+    async def query_seen_versions(self, versions: dict[str, Held]) -> SeenReply:
         """Ask the peer which of some versions it has, or has had."""
         return await self._post("/sync/seen", SeenRequest(versions), SeenReply)
 

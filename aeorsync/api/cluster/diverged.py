@@ -99,7 +99,7 @@ async def _known_elsewhere(node: Node, versions: dict[TreePath, Version]) -> set
     for remote in node.member.dial_active_peers():
         if reply is None:
             with suppress(AeorError):
-                reply = await remote.seen(held)
+                reply = await remote.query_seen_versions(held)
         await remote.close()
     if reply is None:
         raise UnavailableError("no other node can be reached for comparison; try again later")

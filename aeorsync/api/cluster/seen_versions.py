@@ -184,7 +184,7 @@ async def _kept_back(node: Node, versions: Mapping[str, Held]) -> list[str]:
     found: set[str] = set()
     for remote in node.member.dial_restricted_peers() if versions else ():
         with suppress(AeorError):
-            found.update((await remote.seen(dict(versions))).diverged)
+            found.update((await remote.query_seen_versions(dict(versions))).diverged)
         await remote.close()
     return sorted(found & versions.keys())
 
