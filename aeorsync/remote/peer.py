@@ -175,7 +175,7 @@ class PeerClient:
         request = LeaveRequest(node_id, peer_id)
         return (await self._post("/sync/leave", request, LeaveReply, deadline_s)).removed
 
-    async def diff(
+    async def fetch_changes(
         self,
         cursor: str | None,
         paths: Sequence[str] | None,

@@ -52,7 +52,7 @@ class Peer:
 
     def page(self) -> DiffPage:
         """Request a diff page."""
-        return run(self.remote.diff(None, None, None))
+        return run(self.remote.fetch_changes(None, None, None))
 
 
 def chunk_frame(data: bytes) -> bytes:
@@ -71,7 +71,7 @@ def test_a_page_is_read_however_it_is_cut(size: int) -> None:
 
 def test_a_diff_request_carries_the_cursor_and_the_node_id() -> None:
     peer = Peer(HEADER, END)
-    run(peer.remote.diff("mark", ["/a/**"], 9))
+    run(peer.remote.fetch_changes("mark", ["/a/**"], 9))
     assert peer.heard == {"cursor": "mark", "paths": ["/a/**"], "node_id": 9}
     fields = [peer.last.headers[name] for name in ("Accept", "X-AeorSync-Node", "Authorization")]
     assert fields == [FRAMES_TYPE, "9", "Bearer t"]

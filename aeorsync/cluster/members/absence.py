@@ -498,7 +498,7 @@ async def _fetch_peer_knowledge(
 ) -> Knowledge | None:
     """Return the peer's knowledge vector; None if it is too long to be sent."""
     # The peer sends no entries to a node that claims to have the same trees.
-    page = await remote.diff(None, None, None, knowledge=True, held=roots)
+    page = await remote.fetch_changes(None, None, None, knowledge=True, held=roots)
     if page.end.more or page.parts:
         raise _TreeChangedError
     return None if page.end.knowledge is None else dict(page.end.knowledge)

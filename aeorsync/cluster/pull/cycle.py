@@ -230,7 +230,7 @@ async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     if asks and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known
     head = context.repository.head
-    page = await remote.diff(
+    page = await remote.fetch_changes(
         cursor,
         link.sync_paths,
         context.asker,
