@@ -286,7 +286,7 @@ async def _request_chunks(
         await take([StoredChunk(*chunk) for chunk in chunks if isinstance(chunk, Chunk)])
 
     try:
-        await remote.chunks(names, take_whole, manner=manner)
+        await remote.fetch_chunks(names, take_whole, manner=manner)
     except AeorError as error:
         _log.info("no chunks from a peer", peer=remote.address, reason=error.message)
 

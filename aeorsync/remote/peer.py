@@ -218,7 +218,7 @@ class PeerClient:
         header = DiffHeader(same.node_id, same.database, mark.root_hash)
         return DiffPage(header, [], DiffEnd(cursor, more=False, root_hash=mark.root_hash))
 
-    async def chunks(
+    async def fetch_chunks(
         self,
         ids: Sequence[bytes],
         receive: ChunkReceiver,

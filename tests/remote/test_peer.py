@@ -124,7 +124,7 @@ def fetch(peer: Peer, *ids: bytes) -> tuple[list[list[Chunk | Delta]], set[bytes
     async def take(chunks: list[Chunk | Delta]) -> None:
         taken.append(chunks)
 
-    return taken, run(peer.remote.chunks(ids, take))
+    return taken, run(peer.remote.fetch_chunks(ids, take))
 
 
 def test_chunks_are_handed_over_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -267,7 +267,7 @@ class _GroupDownload:
         async def work() -> None:
             for batch in waiting:
                 self._mark_lost(
-                    await self.remote.chunks(batch, take, "own" if is_own else None, bases)
+                    await self.remote.fetch_chunks(batch, take, "own" if is_own else None, bases)
                 )
 
         await task_group(*(work() for _ in range(min(IN_FLIGHT, len(ready)))))
@@ -276,7 +276,7 @@ class _GroupDownload:
             # and repairs them before it sends them again. Or a delta base is damaged here: this
             # time whole chunks are sent.
             again, bad = sorted(bad), {}
-            self._mark_lost(await self.remote.chunks(again[:BATCH_IDS], take, manner="checked"))
+            self._mark_lost(await self.remote.fetch_chunks(again[:BATCH_IDS], take, manner="checked"))
             self.lost.update(bad)
             self._mark_lost(again[BATCH_IDS:])
 
