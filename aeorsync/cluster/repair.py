@@ -181,7 +181,7 @@ class _Repair:
         return list(dict.fromkeys([*names, *self.graves.wanted(BATCH - len(names))]))
 
     async def _request_nodes(self, names: list[bytes]) -> TreeNodesResponse:
-        response = await self.context.remote.nodes(names)
+        response = await self.context.remote.fetch_tree_nodes(names)
         self.context.check_peer(response.header.node_id, response.header.database)
         self.report.round_trips += 1
         self.report.nodes += len(response.bodies)

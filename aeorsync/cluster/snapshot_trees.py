@@ -149,7 +149,7 @@ class SnapshotTrees:
         """Fetch tree nodes from one peer; return those that it does not have."""
         while missing:
             try:
-                answer = await remote.nodes(sorted(missing))
+                answer = await remote.fetch_tree_nodes(sorted(missing))
                 for name, body in answer.bodies.items():
                     descent.check(name, body)
             except AeorError as error:

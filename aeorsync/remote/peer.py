@@ -278,7 +278,7 @@ class PeerClient:
         )
         return self._parse(response, shape)
 
-    async def nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
+    async def fetch_tree_nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
         """Fetch tree nodes by ID. Without IDs, only the roots are sent.
 
         Tree nodes that are neither returned nor reported as missing must be requested again.

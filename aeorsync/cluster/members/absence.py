@@ -471,14 +471,14 @@ async def find_deleted(
 async def _compare_once(
     repository: Repository, remote: PeerClient, *, apart: bool
 ) -> MissedDeletions:
-    header = (await remote.nodes([])).header
+    header = (await remote.fetch_tree_nodes([])).header
     head = repository.head
     if (head.root, head.graves) == _roots(header):
         return MissedDeletions(is_reliable=not header.away)
     known = await _fetch_peer_knowledge(remote, _roots(header))
     if known is None:
         return MissedDeletions(is_reliable=False)
-    header = (await remote.nodes([])).header
+    header = (await remote.fetch_tree_nodes([])).header
     lives, graves = _roots(header)
     ours = repository.known()
     is_sure = not header.away and (apart or is_within(ours, known))
@@ -587,7 +587,7 @@ async def _diff_tree_with_peer(
 
 async def _nodes(remote: PeerClient, descent: Descent) -> AsyncIterator[dict[bytes, bytes]]:
     while names := descent.wanted(_NODES):
-        response = await remote.nodes(names)
+        response = await remote.fetch_tree_nodes(names)
         if response.missing:
             raise _TreeChangedError
         yield response.bodies
