@@ -288,7 +288,7 @@ class PeerClient:
         frames, size = await self._fetch_frames("/sync/nodes", b"".join(names), headers)
         return read_tree_nodes(self.address, frames, requested, size)
 
-    async def events(
+    async def stream_events(
         self, node_id: int, heartbeat_s: int, on_heartbeat: Callable[[float], None]
     ) -> AsyncGenerator[Event, None]:
         """Yield the peer's events until the iterator is closed.

@@ -166,7 +166,7 @@ async def test_events_are_yielded_in_order_and_unknown_events_are_skipped() -> N
     told = {"hello": Hello(5, 6, "00", 7, "1"), "root": RootMoved("01", 8)}
     told["heartbeat"] = Heartbeat(ClockTold(1, 2, 5))
     peer, due = Peer(event("weather", {"sun": True}), *map(event, told, told.values())), []
-    events = peer.remote.events(9, 1, due.append)
+    events = peer.remote.stream_events(9, 1, due.append)
     assert [await anext(events) for _ in told] == list(told.values())
     with pytest.raises(UnavailableError, match="ended its event stream"):
         await anext(events)
