@@ -127,7 +127,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self._idle.clear()
         await asyncio.sleep(0)  # the event loop closes them in its next iteration
 
-    def end(self, line: Http1Connection, semaphore: asyncio.Semaphore) -> None:
+    def release_connection(self, line: Http1Connection, semaphore: asyncio.Semaphore) -> None:
         """Release a connection whose response was read or is no longer wanted."""
         if line in self._busy:
             self._release(line, semaphore)
@@ -313,7 +313,7 @@ class _ResponseBody(httpx.AsyncByteStream):
         return self._line.iter_body(self._read_s)
 
     async def aclose(self) -> None:
-        self._pool.end(self._line, self._semaphore)
+        self._pool.release_connection(self._line, self._semaphore)
 
 
 def _origin(url: httpx.URL) -> tuple[str, str, int]:
