@@ -278,7 +278,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
             sockets.enable_keepalive(sock)
             await connect(sock, socket_address)
             if proxy is not None and (trust is not None or not proxy.forwards_plain_requests):
-                await proxy.open(sock, host, port)
+                await proxy.open_tunnel(sock, host, port)
                 proxy = None
             transport, line = await loop.create_connection(
                 lambda: Http1Connection(origin, buffer, sock, proxy),

@@ -68,7 +68,7 @@ class Proxy(NamedTuple):
         token = b64encode(f"{self.user}:{self.password}".encode())
         return b"Proxy-Authorization: Basic " + token + b"\r\n"
 
-    async def open(self, sock: socket.socket, host: str, port: int) -> None:
+    async def open_tunnel(self, sock: socket.socket, host: str, port: int) -> None:
         """Open a tunnel to a server, over a connection to the proxy; OSError if that fails."""
         if self.forwards_plain_requests:
             await self._http_connect(sock, host, port)
