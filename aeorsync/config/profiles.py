@@ -54,7 +54,7 @@ class Profiles:
         self.file = file
 
     @classmethod
-    def find(cls, environment: Mapping[str, str] = os.environ) -> "Profiles":
+    def for_current_user(cls, environment: Mapping[str, str] = os.environ) -> "Profiles":
         """Return the logins of the user to whom the environment belongs."""
         home = environment.get(HOME_VARIABLE, "")
         if not home.startswith("/"):  # the standard says to ignore a relative one

@@ -375,7 +375,7 @@ def _with_stored_login(settings: Settings, environment: Mapping[str, str]) -> Se
         settings,
         join_token=settings.join_token or stored_key(settings.join, environment),
         fingerprint=settings.fingerprint
-        or Profiles.find(environment).ca_fingerprint_of(settings.join),
+        or Profiles.for_current_user(environment).ca_fingerprint_of(settings.join),
     )
 
 

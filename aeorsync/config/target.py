@@ -113,7 +113,7 @@ def stored_ca_file(
 def uses_stored_key(node: TargetNode, environment: Mapping[str, str] = os.environ) -> bool:
     """Whether the key of a node is that of a stored login."""
     return node.key is not None and bool(
-        Profiles.find(environment).names_for_key(node.url, node.key)
+        Profiles.for_current_user(environment).names_for_key(node.url, node.key)
     )
 
 
@@ -124,7 +124,7 @@ def join_key(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
 
 def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Profile | None:
     """Return the profile that a flag or a variable names, or the default one."""
-    profiles = Profiles.find(environment)
+    profiles = Profiles.for_current_user(environment)
     given = _flag_or_variable(profile, "--profile", PROFILE_VARIABLE, environment)
     found = profiles.get(DEFAULT_PROFILE if given is None else given.text)
     if found is None and given is not None:
@@ -135,7 +135,7 @@ def _selected_profile(profile: str | None, environment: Mapping[str, str]) -> Pr
 
 
 def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:
-    return Profiles.find(environment).all()
+    return Profiles.for_current_user(environment).all()
 
 
 def _flag_or_variable(

@@ -50,7 +50,9 @@ class Http1Connection(asyncio.BufferedProtocol):
         self.serial: int | None = None
         self.origin = origin  # scheme, host and port it leads to
         self.wire = wire
-        self.idle_since = 0.0  # when it was last returned to the pool, in seconds of the loop's clock
+        self.idle_since = (
+            0.0  # when it was last returned to the pool, in seconds of the loop's clock
+        )
         self.is_used = False  # whether it was used for an earlier exchange
         self.got_continue = False  # whether the server has sent ``100 Continue``
         self.last_received_at = 0.0  # when data last arrived, in seconds of the loop's clock

@@ -376,7 +376,7 @@ def test_secret_can_be_read_from_a_file(tmp_path: Path) -> None:
 
 def test_a_node_joins_with_the_key_of_the_login(tmp_path: Path) -> None:
     home = {"XDG_CONFIG_HOME": str(tmp_path)}
-    Profiles.find(home).save(Profile("default", "http://a:1", "aeor_k_stored"))
+    Profiles.for_current_user(home).save(Profile("default", "http://a:1", "aeor_k_stored"))
     assert told(home, join="http://a:1/").join_token == "aeor_k_stored"
     assert told(home, join="http://a:1", join_token="given").join_token == "given"
     assert "aeorsync login http://b:1" in refusal(home, join="http://b:1")

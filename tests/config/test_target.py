@@ -59,7 +59,7 @@ def home(tmp_path: Path, **told: str) -> dict[str, str]:
 
 
 def stored(tmp_path: Path, name: str, url: str, key: str | None) -> None:
-    Profiles.find(home(tmp_path)).save(Profile(name, url, key))
+    Profiles.for_current_user(home(tmp_path)).save(Profile(name, url, key))
 
 
 def test_the_stored_login_is_the_default_target(tmp_path: Path) -> None:
@@ -98,7 +98,7 @@ def test_unknown_profile_error_lists_the_known_profiles(
 
 
 def test_only_their_owner_can_read_stored_keys(tmp_path: Path) -> None:
-    profiles = Profiles.find(home(tmp_path / "new"))
+    profiles = Profiles.for_current_user(home(tmp_path / "new"))
     file = profiles.save(Profile("default", "http://a:1", "secret", Path("ca.pem")))
     assert file.stat().st_mode & 0o777 == 0o600
     assert file.parent.stat().st_mode & 0o077 == 0
@@ -124,14 +124,14 @@ def test_removed_key_is_also_removed_from_a_symlinked_profiles_file(tmp_path: Pa
     stored(tmp_path, "default", "http://a:1", "secret")
     link = tmp_path / "aeorsync/profiles.json"
     link.symlink_to(link.rename(tmp_path / "dotfile"))
-    Profiles.find(home(tmp_path)).remove("default")
+    Profiles.for_current_user(home(tmp_path)).remove("default")
     assert "secret" not in (tmp_path / "dotfile").read_text()
 
 
 def test_profiles_are_removed_individually_and_names_are_validated(tmp_path: Path) -> None:
     stored(tmp_path, "a", "http://a:1", "k")
     stored(tmp_path, "b", "http://b:1", None)
-    profiles = Profiles.find(home(tmp_path))
+    profiles = Profiles.for_current_user(home(tmp_path))
     assert profiles.remove("a")
     assert not profiles.remove("a")
     assert [one.name for one in profiles.all()] == ["b"]
@@ -141,12 +141,12 @@ def test_profiles_are_removed_individually_and_names_are_validated(tmp_path: Pat
 
 
 def test_a_user_without_a_home_folder_has_no_profiles() -> None:
-    assert Profiles.find({}).all() == []
-    assert Profiles.find({"HOME": "/h", "XDG_CONFIG_HOME": "rel"}).file == Path(
+    assert Profiles.for_current_user({}).all() == []
+    assert Profiles.for_current_user({"HOME": "/h", "XDG_CONFIG_HOME": "rel"}).file == Path(
         "/h/.config/aeorsync/profiles.json"
     )
     with pytest.raises(StartupError, match="XDG_CONFIG_HOME"):
-        Profiles.find({}).save(Profile("a", "http://a:1", "k"))
+        Profiles.for_current_user({}).save(Profile("a", "http://a:1", "k"))
 
 
 def test_relative_xdg_directories_are_ignored(monkeypatch: pytest.MonkeyPatch) -> None:

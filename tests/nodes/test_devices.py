@@ -471,7 +471,7 @@ def test_offline_node_is_not_replaced_and_does_not_block_invites_to_another(
     first = machine("nas", systemctl=SYSTEMCTL)
     (first.home / "notes").mkdir()
     off = Profile(DEFAULT_PROFILE, f"http://127.0.0.1:{free_port()}", nas.key)
-    Profiles.find(first.environment).save(off)
+    Profiles.for_current_user(first.environment).save(off)
     first.run("invite", "./notes", "--json", code=Exit.NODE_UNREACHABLE)
     assert not (first.home / "asked").exists()
     first.log_in(nas, "--profile", "other")

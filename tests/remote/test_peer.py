@@ -194,7 +194,12 @@ def test_malformed_response_is_rejected(
 @pytest.mark.parametrize(
     ("ask", "question", "answer", "result"),
     [
-        (lambda remote: remote.log_in("k"), {"api_key": "k"}, {"token": "t", "expires_in": 5}, "t"),
+        (
+            lambda remote: remote.log_in("k"),
+            {"api_key": "k"},
+            {"token": "t", "expires_in": 5},
+            "t",
+        ),
         (lambda remote: remote.wake(9), {"node_id": 9}, {"accepted": True}, ANY),
         (
             lambda remote: remote.leave(9, 5, 9.0),

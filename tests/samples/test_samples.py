@@ -130,5 +130,5 @@ def test_aeordb_peer_resumes_syncing(sample: Sample, node: NodeProcess) -> None:
 
 
 def test_saved_logins_are_read(sample: Sample) -> None:
-    [login] = Profiles.find(sample.environment).all()
+    [login] = Profiles.for_current_user(sample.environment).all()
     assert (login.url, login.key) == (sample.facts["url"], sample.facts["key"])

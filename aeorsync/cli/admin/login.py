@@ -126,7 +126,7 @@ def login(
     version = _verify_login(node)
     if profile is None:
         _preserve_replaced_profile(name, node)
-    file = Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
+    file = Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
     if as_json:
         say_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
@@ -177,7 +177,7 @@ def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
 
     Its key may be stored nowhere else, and folders may be synced with it.
     """
-    profiles = Profiles.find()
+    profiles = Profiles.for_current_user()
     old = profiles.get(replaced_name)
     if old is None or old.url == new.url:
         return
@@ -204,7 +204,7 @@ def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
-    name, profiles = _profile_name(profile), Profiles.find()
+    name, profiles = _profile_name(profile), Profiles.for_current_user()
     old = profiles.get(name)
     if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
@@ -237,7 +237,7 @@ async def _check_key_and_get_version(client: "BaseClient") -> str:
 
 
 def _list_logins(*, as_json: bool) -> None:
-    profiles = Profiles.find().all()
+    profiles = Profiles.for_current_user().all()
     if as_json:
         say_json({"items": [{"profile": one.name, "url": one.url} for one in profiles]})
     elif not profiles:

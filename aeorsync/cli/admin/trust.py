@@ -68,7 +68,7 @@ def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
             "impersonating it",
             Exit.NODE_UNREACHABLE,
         )
-    profiles = Profiles.find()
+    profiles = Profiles.for_current_user()
     if given is None and profiles.ca_fingerprint_of(address) != found:
         _confirm_fingerprint(address, found, profiles.ca_fingerprint_of(address))
     return profiles.store_ca_certificate(found, authority)
@@ -172,5 +172,5 @@ async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
     if not is_own:
         return RedeemedCode(TargetNode(best, welcome.key), None, welcome)
     name = fingerprint(welcome.authority)
-    kept = Profiles.find().store_ca_certificate(name, welcome.authority)
+    kept = Profiles.for_current_user().store_ca_certificate(name, welcome.authority)
     return RedeemedCode(TargetNode(best, welcome.key, kept), name, welcome)

@@ -135,7 +135,7 @@ def join(
             "--profile",
             Exit.USAGE,
         )
-    known = expected_fingerprint(fingerprint) or Profiles.find().ca_fingerprint_of(url)
+    known = expected_fingerprint(fingerprint) or Profiles.for_current_user().ca_fingerprint_of(url)
     reply = _join_cluster(node, url, _root_key_for(url, join_token), known, is_merging=merge)
     caller.show(reply, lambda reply: _render_join_result(reply, node.url, url))
 
@@ -296,7 +296,7 @@ def push_config(
         text = f"{printable(url)} is in this cluster; its settings sync automatically"
         caller.show(reply, lambda _: [Text(text)])
         return
-    known = Profiles.find().ca_fingerprint_of(node.url)
+    known = Profiles.for_current_user().ca_fingerprint_of(node.url)
     reply = _join_cluster(
         other, ours.get("address") or node.url, node.key, known, is_merging=False
     )
@@ -347,9 +347,9 @@ def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list
     """Render who joined whom: of two nodes, one that is alone joins the other."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
-    if Profiles.find().ca_fingerprint_of(joined) not in {
+    if Profiles.for_current_user().ca_fingerprint_of(joined) not in {
         None,
-        Profiles.find().ca_fingerprint_of(host),
+        Profiles.for_current_user().ca_fingerprint_of(host),
     }:
         text = f"it has a certificate of that cluster; log in again: aeorsync login {joined}"
         lines.append(Text(text, "dim"))

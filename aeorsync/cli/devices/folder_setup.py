@@ -100,7 +100,7 @@ def set_up_folder(
         require_consent(local, node)
     name = _profile_for(node, local, known)
     # Store the login first, so an interruption here leaves only an unused profile.
-    Profiles.find().save(Profile(name, node.url, node.key, node.cluster_ca))
+    Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
     wanted = known or SyncFolder(local, remote, direction=direction)
     folder = folders.add(file, msgspec.structs.replace(wanted, remote=remote, profile=name))
     if is_new_cluster:
@@ -261,7 +261,7 @@ def _require_same_place(
 
 def _profile_for(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
     """Return the name under which to store a login: no other one that works is replaced."""
-    known = {one.name: one for one in Profiles.find().all()}
+    known = {one.name: one for one in Profiles.for_current_user().all()}
     for name, one in known.items():
         if (one.url, one.key) == (node.url, node.key):
             return name
@@ -271,7 +271,7 @@ def _profile_for(node: TargetNode, local: Path, entry: SyncFolder | None) -> str
             return entry.profile or DEFAULT_PROFILE
     if DEFAULT_PROFILE not in known:
         return DEFAULT_PROFILE
-    return Profiles.find().unused_name(f"{urlsplit(node.url).hostname}-{local.name}")
+    return Profiles.for_current_user().unused_name(f"{urlsplit(node.url).hostname}-{local.name}")
 
 
 def _is_login_invalid(login: Profile, node: TargetNode) -> bool:

@@ -122,7 +122,7 @@ def _log_in(url: str, data: Path, process: "subprocess.Popen[bytes] | None") -> 
     asyncio.run(_await_answer(url, folder, process))
     if stored_key(url) is not None:
         return
-    profiles = Profiles.find()
+    profiles = Profiles.for_current_user()
     authority = None
     if url.startswith("https:"):
         # The last certificate in the file is that of the authority, which made the others.

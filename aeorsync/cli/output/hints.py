@@ -12,14 +12,14 @@ from aeorsync.errors import ReadOnlyError, UnauthorizedError
 
 def first_steps(node: TargetNode) -> str:
     """Return advice on how to begin, if the user has named no server and none runs here."""
-    if node.url != DEFAULT_URL or Profiles.find().all():
+    if node.url != DEFAULT_URL or Profiles.for_current_user().all():
         return ""
     return ". Start a node here: aeorsync start; or use another server: aeorsync login URL"
 
 
 def unknown_authority(node: TargetNode) -> str:
     """Return what to do about a server whose certificate an unknown authority signed."""
-    if Profiles.find().ca_fingerprint_of(node.url) is None:
+    if Profiles.for_current_user().ca_fingerprint_of(node.url) is None:
         return (
             f"{node.url} has a certificate from an untrusted certificate authority, so "
             f"nothing was sent. To review its fingerprint: {_login_command(node)}"
@@ -42,7 +42,7 @@ def access_revoked(node: TargetNode) -> str:
 
 def _login_command(node: TargetNode) -> str:
     """Return the command that replaces a login, in the profile that has its key."""
-    names = Profiles.find().names_for_key(node.url, node.key)
+    names = Profiles.for_current_user().names_for_key(node.url, node.key)
     flags = (f" --profile {name}" for name in names if name != DEFAULT_PROFILE)
     return f"aeorsync login {node.url}{next(flags, '')}"
 
@@ -58,7 +58,7 @@ def explain_key_refusal(node: TargetNode, error: Exception, message: str) -> str
         )
     if node.key is not None:
         return f"{message}. Log in again with a valid key: {_login_command(node)}"
-    stored = [profile.url for profile in Profiles.find().all()]
+    stored = [profile.url for profile in Profiles.for_current_user().all()]
     others = f"; you are logged in to {', '.join(stored)}" if stored else ""
     wants = f"{node.url} requires a key, and none is stored for it{others}"
     return f"{wants}. Log in: aeorsync login {node.url}"

@@ -281,7 +281,9 @@ class NodeSession:
         context, link = self._context, self._link
         heartbeat_s = context.defaults.detector.heartbeat_s
         async with aclosing(
-            self._remote.stream_events(context.node_id, heartbeat_s, link.presence.record_heartbeat)
+            self._remote.stream_events(
+                context.node_id, heartbeat_s, link.presence.record_heartbeat
+            )
         ) as events:
             async for event in events:
                 if isinstance(event, Heartbeat):

@@ -276,7 +276,9 @@ class _GroupDownload:
             # and repairs them before it sends them again. Or a delta base is damaged here: this
             # time whole chunks are sent.
             again, bad = sorted(bad), {}
-            self._mark_lost(await self.remote.fetch_chunks(again[:BATCH_IDS], take, manner="checked"))
+            self._mark_lost(
+                await self.remote.fetch_chunks(again[:BATCH_IDS], take, manner="checked")
+            )
             self.lost.update(bad)
             self._mark_lost(again[BATCH_IDS:])
 

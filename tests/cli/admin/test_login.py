@@ -27,7 +27,7 @@ def _every_key_works(aeorsync: Call, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def stored() -> dict[str, str | None]:
-    return {one.name: one.key for one in Profiles.find().all()}
+    return {one.name: one.key for one in Profiles.for_current_user().all()}
 
 
 def test_login_and_logout_use_the_profile_from_the_environment(

@@ -54,7 +54,7 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Server:
 def log_in(fingerprint: str | None = None) -> None:
     file = establish_trusted_ca(ADDRESS, fingerprint)
     assert file is not None
-    Profiles.find().save(Profile("default", ADDRESS, "k", file))
+    Profiles.for_current_user().save(Profile("default", ADDRESS, "k", file))
 
 
 def test_the_user_is_prompted_once_and_again_when_the_ca_changes(server: Server) -> None:
@@ -78,7 +78,7 @@ def test_without_a_terminal_the_fingerprint_is_required(
         log_in()
     with pytest.raises(CommandError, match="nothing was sent or stored"):
         log_in(fingerprint(NEW))
-    assert Profiles.find().all() == []
+    assert Profiles.for_current_user().all() == []
     monkeypatch.setenv("AEORSYNC_FINGERPRINT", fingerprint(OLD).upper())
     log_in()
     assert server.questions == []

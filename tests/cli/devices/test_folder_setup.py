@@ -29,11 +29,11 @@ def test_a_new_key_replaces_only_an_invalid_login(
     monkeypatch.setattr(folder_setup, "send_request", ask)
     monkeypatch.setattr(folder_setup.keeper, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
-    Profiles.find().save(Profile(DEFAULT_PROFILE, URL, "old"))
+    Profiles.for_current_user().save(Profile(DEFAULT_PROFILE, URL, "old"))
     folders.add(folders.find_config_file(None), SyncFolder(notes, RemoteLocation(URL, path)))
     node = TargetNode(URL, "new")
     folder_setup.set_up_folder(node, path, notes, may_write=True, has_service=False, quiet=True)
-    kept = Profiles.find().get(DEFAULT_PROFILE)
+    kept = Profiles.for_current_user().get(DEFAULT_PROFILE)
     assert kept is not None
     assert kept.key == ("new" if is_revoked else "old")
 

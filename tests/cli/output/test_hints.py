@@ -16,7 +16,7 @@ def test_the_suggested_next_step_depends_on_the_stored_logins(
     nobody, refused = TargetNode(DEFAULT_URL, None), UnauthorizedError("why")
     assert "aeorsync start" in hints.first_steps(nobody)
     assert "logged in" not in hints.explain_key_refusal(nobody, refused, "why")
-    Profiles.find().save(Profile("default", "http://a:1", "aeor_k_some"))
+    Profiles.for_current_user().save(Profile("default", "http://a:1", "aeor_k_some"))
     assert hints.first_steps(nobody) == ""
     told = hints.explain_key_refusal(nobody, refused, "why")
     assert f"you are logged in to http://a:1. Log in: aeorsync login {DEFAULT_URL}" in told
