@@ -87,7 +87,9 @@ from aeorsync.wire.sync import (
 )
 
 NO_SEAL: Final = "the node cannot give its seal"
-"""The only failure reason that may be temporary, as the chunk may be on an offline node."""
+"""The only failure reason that may be temporary, because the chunk may be on an offline node.
+
+Ledgers store this text and the sync client compares it, so the wording must not change."""
 REPLAYED: Final = "it was deleted, and is back on the node without the key"
 """The failure reason that callers detect from the deletion records."""
 _MAX_GLOBS: Final = 20
@@ -250,7 +252,7 @@ class PrivateServer:
         return {one.path: one for one in entries}
 
     async def remarks(self, *, mends: bool) -> list[str]:
-        """Return warnings not yet reported. With ``mends``, also restore a lost marker file."""
+        """Return unreported warnings. With ``repair``, also restore a lost marker file."""
         found = []
         if self._foreign:
             first, more = min(self._foreign), len(self._foreign) - 1

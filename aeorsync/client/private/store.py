@@ -138,7 +138,7 @@ class EncryptedStore:
     async def look(
         self, path: str, state: VersionSelector = NOW, most: int = _HEADER_READ_SIZE
     ) -> Sealed:
-        """Return the version at a path. Versions of at most ``most`` bytes are read in full."""
+        """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""
         try:
             with self.server.plainly():
                 there = await self.node.stat(self._encrypted_path(path, state), **state._asdict())

@@ -138,7 +138,7 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
 def open_with_passphrase(
     root: str, kdf: Kdf, members: Iterable[StoredSlot], passphrase: str
 ) -> tuple[FolderKey, StoredSlot]:
-    """Stretch a passphrase and try it on the slots; see `unlock`. Blocking."""
+    """Derive keys from a passphrase and try them on the slots. See `unlock`. Blocking."""
     try:
         # Earlier versions accepted passphrases in any encoding, so invalid UTF-8 is tried too.
         return open_slots(root, kdf, members, kdf.stretch(passphrase))
@@ -160,7 +160,7 @@ def _is_utf8(passphrase: str) -> bool:
 def open_slots(
     root: str, kdf: Kdf, members: Iterable[StoredSlot], stretched: PassphraseKeys
 ) -> tuple[FolderKey, StoredSlot]:
-    """Return the key in the slot that a passphrase opens, and that slot; see `unlock`."""
+    """Return the folder key and the slot that the derived keys unlock. See `unlock`."""
     for member in members:
         try:
             key = member.slot.open(stretched)
@@ -294,7 +294,7 @@ async def _write(
     *,
     base: str = "",
 ) -> None:
-    """Commit small files with their media types, unless another writer was first."""
+    """Commit small files with their media types. Fail if another writer changed them first."""
     request = CommitRequest(
         deletes=[CommitDelete(path=one.path, base=one.etag) for one in deleted],
         files=[
@@ -327,12 +327,12 @@ async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
 
 
 def ids_of(version: FileAdded | Loser) -> list[bytes]:
-    """Return the chunk ids of a version, in file order."""
+    """Return the chunk IDs of a version, in file order."""
     return parse_ids(version.chunk_ids) or list(map(parse_hash, version.chunk_hashes))
 
 
 def as_chunk(data: bytes) -> Chunk:
-    """Return some bytes as a chunk to send."""
+    """Wrap bytes in an uncompressed chunk for uploading."""
     return Chunk(chunk_id(data), Codec.RAW, len(data), data)
 
 

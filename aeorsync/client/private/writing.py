@@ -231,7 +231,7 @@ class PrivateWrites(PrivateReadCalls):
         fork: str | None = None,
         consistency: Consistency | None = None,
     ) -> int:
-        """Move a file, a link or a folder within the private folder; returns 0."""
+        """Move a file, a link or a folder within the private folder. The result is always 0."""
         own, destination = self._target(path, fork), self._target(to)
         if if_match is not None:
             require_etag_match((await self.store.look(own)).entry, if_match)
