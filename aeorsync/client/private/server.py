@@ -90,7 +90,7 @@ NO_SEAL: Final = "the node cannot give its seal"
 """The only failure reason that may be temporary, because the chunk may be on an offline node.
 
 Ledgers store this text and the sync client compares it, so the wording must not change."""
-REPLAYED: Final = "it was deleted, and is back on the node without the key"
+REPLAYED: Final = "it was deleted, and has reappeared on the node without the key"
 """The failure reason that callers detect from the deletion records."""
 _MAX_GLOBS: Final = 20
 """Maximum paths per lookup request. For more paths, the whole folder is listed."""
@@ -143,7 +143,7 @@ class PrivateServer:
         inner = self.key.hide(self._inner(path))
         hidden = f"{self._store}/{inner}" if inner else self._store
         if len(hidden.encode()) > MAX_PATH:
-            error = TooDeepError(f"encrypted, its path has more than {MAX_PATH} bytes")
+            error = TooDeepError(f"its encrypted path is longer than {MAX_PATH} bytes")
             error.path = path
             raise error
         return hidden
@@ -257,8 +257,8 @@ class PrivateServer:
         if self._foreign:
             first, more = min(self._foreign), len(self._foreign) - 1
             found.append(
-                f"{first}{f' and {more} more' * bool(more)}: put or moved there without the key,"
-                " so not a part of the private folder; left alone"
+                f"{first}{f' and {more} more' * bool(more)}: written or moved there without "
+                "the key, so not part of the private folder; ignored"
             )
             self._foreign.clear()
         if mends and not self._is_marker_verified:
@@ -266,7 +266,7 @@ class PrivateServer:
                 found.append(await vault.repair_marker(self._calls, self.root))
             except (DeniedError, NotFoundError):
                 found.append(
-                    f"the sign {self.root} is not there, and this key may not put it back"
+                    f"the marker file {self.root} is missing, and this API key may not restore it"
                 )
             self._is_marker_verified = True
         return [text for text in found if text]
@@ -539,7 +539,9 @@ class PrivateServer:
                 Seal("symlink", inner, edits, 0, b"", none, mtime_ns, 0, one.target), []
             )
         if one.size is None or one.content_hash is None:
-            raise BadRequestError(f"{one.path}: a private file needs its size and its hash")
+            raise BadRequestError(
+                f"{one.path}: a commit to a private folder must include the file's size and hash"
+            )
         # As on a node, restricted permissions persist, and the executable bit is optional.
         was = base.mode or modes.PLAIN
         is_executable = bool(was & 0o100) if one.executable is None else one.executable
@@ -590,13 +592,13 @@ class PrivateServer:
 
     async def committed(self, op: str) -> CommitReply:
         """Raise `NotFoundError`, as a stored result has no headers. `diff` shows the outcome."""
-        raise NotFoundError(f"what became of the commit {op} is not known")
+        raise NotFoundError(f"the outcome of the commit {op} is unknown")
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Resolve a conflict by rewriting the chosen version as a successor of all versions."""
         entry, versions = await self._versions(path)
         if if_match is not None and strip_mark(if_match) != strip_mark(entry.etag):
-            raise PreconditionError(f"{path} has other versions by now; nothing was changed")
+            raise PreconditionError(f"the versions of {path} have changed; nothing was changed")
         chosen = pick_version(path, versions, pick)
         if chosen.deleted:
             await self.commit(CommitRequest(deletes=[CommitDelete(path=path, base=entry.etag)]))

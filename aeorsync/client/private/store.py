@@ -220,7 +220,7 @@ class EncryptedStore:
             if not isinstance(told, FileAdded) or strip_mark(told.etag) != strip_mark(
                 sealed.entry.etag
             ):
-                raise PreconditionError(f"{path} was changed just now; try again")
+                raise PreconditionError(f"{path} was changed concurrently; try again")
             return self.pieces_of(path, winning_version(told))
         try:
             found = await (
@@ -242,7 +242,7 @@ class EncryptedStore:
             wanted = ids[some.start : some.stop]
             found = await self._chunks(wanted)
             if not found.keys() >= set(wanted):
-                raise UnavailableError(f"the node cannot give all of {path} just now")
+                raise UnavailableError(f"the node cannot provide all of {path} at the moment")
             return [found[name] for name in wanted]
 
         return EncryptedPieces(ids, fetch)
@@ -295,7 +295,9 @@ async def _pieces_from_bytes(whole: bytes) -> EncryptedPieces:
 def authentication_error(path: str, flaw: str) -> AeorError:
     """Return the error for a version without a valid header."""
     return (
-        UnavailableError(f"{path}: {flaw} just now")
+        UnavailableError(
+            f"{path}: the node cannot provide the file's authenticated header at the moment"
+        )
         if flaw == NO_SEAL
         else forged_error(path, flaw)
     )

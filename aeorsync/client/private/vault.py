@@ -101,7 +101,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
 async def require_unused_path(calls: SyncCalls, root: str) -> None:
     """Raise `ConflictError` if the path of a new private folder already exists."""
     if not root.strip("/"):
-        raise BadRequestError("the top folder cannot be private; name a folder in it")
+        raise BadRequestError("the root folder cannot be private; specify a folder inside it")
     if (
         await list_changes(
             calls, [path_to_literal_glob(root), path_to_literal_glob(store_path(root))]
@@ -235,8 +235,8 @@ def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
     """Raise `OtherFolderError` if the folder on the node has another key."""
     if kdf.key != key.id:
         raise OtherFolderError(
-            f"{root} has another key than before: it was renewed, or is another folder. Nothing"
-            " was changed"
+            f"{root} has a different key than before: the key was renewed, or the folder was "
+            "replaced. Nothing was changed"
         )
 
 
@@ -252,10 +252,10 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
     )
     if any(folder.path == root for folder in there.directories_added):
         raise OtherFolderError(
-            f"{root} is private, and the node shows a plain folder there. Nothing was changed."
-            f" Move that away (aeorsync mv {shlex.quote(root)} {shlex.quote(root + '.plain')});"
-            " then the sign is put back. To finish an interrupted conversion:"
-            f" aeorsync private convert FOLDER {shlex.quote(root)}"
+            f"{root} is private, but the node has an unencrypted folder at that path. Nothing "
+            f"was changed. Move that folder away (aeorsync mv {shlex.quote(root)} "
+            f"{shlex.quote(root + '.plain')}); the marker file is then restored. To finish an "
+            f"interrupted conversion: aeorsync private convert FOLDER {shlex.quote(root)}"
         )
     entries: list[FileAdded | LinkAdded] = [*there.files_added, *there.symlinks_added]
     if not any(one.path == ignore_file for one in entries):
@@ -269,10 +269,11 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
     with suppress(PreconditionError):  # another device wrote it first
         await _write(calls, {root: (layout.MARKER_CONTENT, layout.MARKER_TYPE)}, base=base)
     if over is None:
-        return f"the sign {root} was deleted, and is back"
+        return f"the marker file {root} was deleted and has been restored"
     return (
-        f"somebody put a plain file over the sign {root}. The sign is back; nodes can read that"
-        f" file among its past versions until: aeorsync purge {shlex.quote(root)}"
+        f"someone overwrote the marker file {root} with an unencrypted file. The marker file "
+        "has been restored. Nodes can read the unencrypted file in the version history until "
+        f"you purge it: aeorsync purge {shlex.quote(root)}"
     )
 
 
@@ -362,7 +363,9 @@ async def read_small(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, 
     chunks = await read_chunks(calls, names.values())
     for path, name in names.items():
         if name not in chunks:
-            raise UnavailableError(f"the node cannot give {path} just now; nothing was changed")
+            raise UnavailableError(
+                f"the node cannot provide {path} at the moment; nothing was changed"
+            )
     return {path: chunks[name] for path, name in names.items()}
 
 

@@ -57,7 +57,7 @@ class PrivateWrites(PrivateReadCalls):
             raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
         own = self._require_inside(path)
         if own == self.root:
-            raise ConflictError(f"{own} is the private folder itself; name a path in it")
+            raise ConflictError(f"{own} is the private folder itself; specify a path inside it")
         return own
 
     async def _stat_or_none(self, path: str) -> Entry | None:
@@ -130,7 +130,7 @@ class PrivateWrites(PrivateReadCalls):
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:
         if options.content_type is not None:
-            raise BadRequestError(f"{self.root} is private: it keeps no media types")
+            raise BadRequestError(f"{self.root} is private: it does not store media types")
         own = self._target(path, options.fork)
         self._server.hide(own)  # raises if the path is too long
         return own
@@ -185,7 +185,9 @@ class PrivateWrites(PrivateReadCalls):
         """Create or retarget a symbolic link. It is followed only within the private folder."""
         own = self._target(path, fork)
         if not target.isprintable() or not 0 < len(target.encode()) <= MAX_TARGET:
-            raise BadRequestError(f"a target is printable text of 1 to {MAX_TARGET} bytes")
+            raise BadRequestError(
+                f"a symlink target must be printable text of 1 to {MAX_TARGET} bytes"
+            )
         link = CommitLink(path=own, target=target, base=await self._base(own, base))
         [reply] = await self.apply([[link]], "keep", consistency)
         [done] = reply.links
@@ -268,7 +270,7 @@ class PrivateWrites(PrivateReadCalls):
             self._target(one, fork) for one in ([paths] if isinstance(paths, str) else paths)
         ]
         if exact and len(sources) != 1:
-            raise BadRequestError("exact copies one path; nothing was copied")
+            raise BadRequestError("exact requires a single source path; nothing was copied")
         into = self._target(folder) if exact else self._require_inside(folder)
         done = Copied([], [])
         for own in sources:
@@ -295,7 +297,7 @@ class PrivateWrites(PrivateReadCalls):
 
     async def _sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
-            raise BadRequestError(f"{path} cannot go to itself, or into itself")
+            raise BadRequestError(f"{path} cannot be moved or copied onto or into itself")
         await self._server.notes.read()
         some = await self._below(path)
         if not some:
@@ -308,7 +310,7 @@ class PrivateWrites(PrivateReadCalls):
         """Return the entries that writing to a destination would replace."""
         existing = await self._stat_or_none(destination)
         if existing is not None and (existing.is_folder or not replace):
-            raise ConflictError(f"{destination} exists; nothing was changed")
+            raise ConflictError(f"{destination} already exists; nothing was changed")
         return {} if existing is None else await self._server.below(destination)
 
     async def _copies(
