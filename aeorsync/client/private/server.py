@@ -148,20 +148,20 @@ class PrivateServer:
             raise error
         return hidden
 
-    def show(self, hidden: str) -> str | None:
+    def show(self, encrypted_path: str) -> str | None:
         """Return the plaintext path for a path on the node, or None if it has none."""
-        if hidden == self._store:
+        if encrypted_path == self._store:
             return self.root
-        if hidden.startswith(f"{self._store}/"):
+        if encrypted_path.startswith(f"{self._store}/"):
             with suppress(ForgedError):
-                return f"{self.root}/{self.key.show(hidden[len(self._store) + 1 :])}"
+                return f"{self.root}/{self.key.show(encrypted_path[len(self._store) + 1 :])}"
         return None
 
     @contextmanager
     def plainly(self) -> Iterator[None]:
         """Replace encrypted paths with plaintext paths in errors from the node."""
 
-        def shown(text: str) -> str:
+        def decrypt_paths_in(text: str) -> str:
             hidden = rf"{re.escape(self._store)}(?:/[\w+-]+)*"
             return re.sub(hidden, lambda one: self.show(one[0]) or one[0], text, flags=re.ASCII)
 
@@ -170,10 +170,10 @@ class PrivateServer:
         except OtherFolderError:
             raise
         except AeorError as error:
-            error.message, error.told = shown(error.message), shown(error.told)
+            error.message, error.told = decrypt_paths_in(error.message), decrypt_paths_in(error.told)
             error.args = (error.message,)
             if error.path is not None:
-                error.path = shown(error.path)
+                error.path = decrypt_paths_in(error.path)
             raise
 
     def _inner(self, path: str) -> str:
@@ -237,21 +237,21 @@ class PrivateServer:
         return await self._list_matching(globs, lambda one: f"{one}/".startswith(f"{top}/"))
 
     async def _list_matching(
-        self, globs: Sequence[str], wants: Callable[[str], bool]
+        self, globs: Sequence[str], is_wanted: Callable[[str], bool]
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
-        there = await vault.list_changes(self._calls, globs) if globs else Changes()
+        existing = await vault.list_changes(self._calls, globs) if globs else Changes()
         found = await self._translate(
             Changes(
-                files_added=[one for one in there.files_added if wants(one.path)],
-                symlinks_added=[one for one in there.symlinks_added if wants(one.path)],
-                directories_added=[one for one in there.directories_added if wants(one.path)],
+                files_added=[one for one in existing.files_added if is_wanted(one.path)],
+                symlinks_added=[one for one in existing.symlinks_added if is_wanted(one.path)],
+                directories_added=[one for one in existing.directories_added if is_wanted(one.path)],
             )
         )
         entries: list[FileAdded | LinkAdded | FolderAdded] = [*found.files_added]
         entries += (*found.symlinks_added, *found.directories_added)
         return {one.path: one for one in entries}
 
-    async def remarks(self, *, mends: bool) -> list[str]:
+    async def remarks(self, *, repair: bool) -> list[str]:
         """Return unreported warnings. With ``repair``, also restore a lost marker file."""
         found = []
         if self._foreign:
@@ -261,7 +261,7 @@ class PrivateServer:
                 "the key, so not part of the private folder; ignored"
             )
             self._foreign.clear()
-        if mends and not self._is_marker_verified:
+        if repair and not self._is_marker_verified:
             try:
                 found.append(await vault.repair_marker(self._calls, self.root))
             except (DeniedError, NotFoundError):
@@ -272,11 +272,11 @@ class PrivateServer:
         return [text for text in found if text]
 
     async def _translate(self, changes: Changes) -> Changes:
-        files = self._decrypt_paths([*changes.files_added, *changes.files_modified], is_there=True)
+        files = self._decrypt_paths([*changes.files_added, *changes.files_modified], exists=True)
         links = self._decrypt_paths(
-            [*changes.symlinks_added, *changes.symlinks_modified], is_there=True
+            [*changes.symlinks_added, *changes.symlinks_modified], exists=True
         )
-        folders = self._decrypt_paths(changes.directories_added, is_there=True)
+        folders = self._decrypt_paths(changes.directories_added, exists=True)
         versions: list[FileAdded | Loser] = [*files]
         versions += [loser for file in files for loser in file.losers]
         versions += [loser for folder in folders for loser in folder.losers]
@@ -296,13 +296,13 @@ class PrivateServer:
             directories_deleted=self._decrypt_paths(changes.directories_deleted),
         )
 
-    def _decrypt_paths(self, entries: Iterable[_Path], *, is_there: bool = False) -> list[_Path]:
+    def _decrypt_paths(self, entries: Iterable[_Path], *, exists: bool = False) -> list[_Path]:
         """Return entries with plaintext paths, omitting those that cannot be decrypted."""
         found = []
         for one in entries:
             if (path := self.show(one.path)) is not None:
                 found.append(replace(one, path=path))
-            elif is_there and not (self._is_own(one.path) or one.path.endswith(NAME_CONTINUATION)):
+            elif exists and not (self._is_own(one.path) or one.path.endswith(NAME_CONTINUATION)):
                 self._foreign.add(one.path)
         return found
 
@@ -323,32 +323,32 @@ class PrivateServer:
         )
 
     def _entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
-        opened = self._open(file.path, file, headers)
-        seal, losers = opened.seal, [self._loser(file.path, one, headers) for one in file.losers]
+        decrypted = self._open(file.path, file, headers)
+        seal, losers = decrypted.seal, [self._loser(file.path, one, headers) for one in file.losers]
         histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
-        both: dict[str, Any] = {
+        common_fields: dict[str, Any] = {
             "path": file.path,
             "hash": file.hash,
             "etag": str(Marked(file.etag or "", seals.merge_histories(histories), seal.mode)),
-            "base": opened.mark(file.base) if file.base else None,
-            "version": opened.mark(file.version),
+            "base": decrypted.mark(file.base) if file.base else None,
+            "version": decrypted.mark(file.version),
             "mtime": seal.mtime_ns // NS_PER_MS,
             "mtime_ns": seal.mtime_ns,
             "updated_at": file.updated_at,
             "losers": losers,
         }
         if seal.kind == "symlink":
-            return LinkAdded(target=seal.target, **both)
+            return LinkAdded(target=seal.target, **common_fields)
         return FileAdded(
             size=seal.size,
             content_type=None,
             content_hash=seal.content.hex(),
             chunk_hashes=[],
-            chunk_ids=b"".join(opened.pieces),
+            chunk_ids=b"".join(decrypted.pieces),
             executable=bool(seal.mode & 0o100),
             mode=f"{seal.mode & 0o777:03o}",
             reopened=bool(seal.mode & modes.REOPENED),
-            **both,
+            **common_fields,
         )
 
     def _loser(self, path: str, loser: Loser, headers: Mapping[bytes, bytes]) -> Loser:
@@ -362,17 +362,17 @@ class PrivateServer:
                 node_id=loser.node_id,
                 updated_at=loser.updated_at,
             )
-        opened = self._open(path, loser, headers)
-        seal = opened.seal
+        decrypted = self._open(path, loser, headers)
+        seal = decrypted.seal
         return replace(
             loser,
-            version=opened.mark(loser.version),
-            etag=opened.mark(loser.etag),
+            version=decrypted.mark(loser.version),
+            etag=decrypted.mark(loser.etag),
             kind=seal.kind,
             size=seal.size,
             content_hash=seal.content.hex(),
             chunk_hashes=[],
-            chunk_ids=b"".join(opened.pieces),
+            chunk_ids=b"".join(decrypted.pieces),
             target=seal.target,
             mtime_ns=seal.mtime_ns,
             executable=bool(seal.mode & 0o100),
@@ -453,18 +453,18 @@ class PrivateServer:
     ) -> CommitReply:
         _, request = await asyncio.gather(self.notes.read(), self._with_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
-        made = await bridge.run(
+        new_versions = await bridge.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]
         )
-        headers = [as_chunk(seals.encrypt_seal(self.key, one.seal)) for one in made]
+        headers = [as_chunk(seals.encrypt_seal(self.key, one.seal)) for one in new_versions]
         files = [
             CommitFile(
                 path=self.hide(one.path),
-                chunks=[name.hex() for name in (head.id, *opened.pieces)],
+                chunks=[name.hex() for name in (head.id, *decrypted.pieces)],
                 content_type=layout.SEALED_TYPE,
                 base=strip_mark(one.base),
             )
-            for one, opened, head in zip(written, made, headers, strict=True)
+            for one, decrypted, head in zip(written, new_versions, headers, strict=True)
         ]
         record_changes = self.notes.write(request.deletes)
         hidden = replace(
@@ -485,11 +485,11 @@ class PrivateServer:
             replace(
                 reported,
                 path=one.path,
-                size=opened.seal.size,
-                etag=opened.mark(reported.etag),
-                version=opened.mark(reported.version),
+                size=decrypted.seal.size,
+                etag=decrypted.mark(reported.etag),
+                version=decrypted.mark(reported.version),
             )
-            for one, opened, reported in zip(written, made, reply.files, strict=False)
+            for one, decrypted, reported in zip(written, new_versions, reply.files, strict=False)
         ]
         return replace(
             reply,
@@ -504,18 +504,18 @@ class PrivateServer:
         """Use the current version as the base of changes that have none, to get its history."""
         changes: list[CommitFile | CommitLink | CommitDelete] = [*request.files, *request.links]
         changes += [one for one in request.deletes if not one.folder]
-        there = await self.look_up(one.path for one in changes if one.base is None)
+        existing = await self.look_up(one.path for one in changes if one.base is None)
 
-        def based(one: _Written) -> _Written:
+        def with_base(one: _Written) -> _Written:
             if one.base is not None or (isinstance(one, CommitDelete) and one.folder):
                 return one
-            return replace(one, base=getattr(there.get(one.path), "etag", ""))
+            return replace(one, base=getattr(existing.get(one.path), "etag", ""))
 
         return replace(
             request,
-            files=list(map(based, request.files)),
-            links=list(map(based, request.links)),
-            deletes=list(map(based, request.deletes)),
+            files=list(map(with_base, request.files)),
+            links=list(map(with_base, request.links)),
+            deletes=list(map(with_base, request.deletes)),
         )
 
     def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _DecryptedVersion:
@@ -543,11 +543,11 @@ class PrivateServer:
                 f"{one.path}: a commit to a private folder must include the file's size and hash"
             )
         # As on a node, restricted permissions persist, and the executable bit is optional.
-        was = base.mode or modes.PLAIN
-        is_executable = bool(was & 0o100) if one.executable is None else one.executable
-        closed = parse_closed(one.mode) | (0 if one.exact_mode else modes.closed_by(was))
-        mode = modes.restrict_mode(modes.RUN if is_executable else modes.PLAIN, closed)
-        if not closed and (one.exact_mode or was & modes.REOPENED):
+        old_mode = base.mode or modes.PLAIN
+        is_executable = bool(old_mode & 0o100) if one.executable is None else one.executable
+        restricted_bits = parse_closed(one.mode) | (0 if one.exact_mode else modes.closed_by(old_mode))
+        mode = modes.restrict_mode(modes.RUN if is_executable else modes.PLAIN, restricted_bits)
+        if not restricted_bits and (one.exact_mode or old_mode & modes.REOPENED):
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))
         content, pieces = parse_hash(one.content_hash), seals.pieces_hash(ids)
@@ -564,8 +564,8 @@ class PrivateServer:
         for one in deletes:
             path = self.hide(one.path)
             found.append(replace(one, path=path, base=one.base and strip_mark(one.base)))
-            if (above := path.rpartition("/")[0]).endswith(NAME_CONTINUATION):
-                found.append(CommitDelete(path=above, folder=True))
+            if (parent := path.rpartition("/")[0]).endswith(NAME_CONTINUATION):
+                found.append(CommitDelete(path=parent, folder=True))
         return found
 
     async def _send(
