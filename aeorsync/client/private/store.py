@@ -120,46 +120,46 @@ class EncryptedStore:
         """Raise `OtherFolderError` unless ``data`` is the ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
-    def is_back(self, path: str, told: FileAdded | LinkAdded | FolderAdded) -> bool:
+    def is_back(self, path: str, listed: FileAdded | LinkAdded | FolderAdded) -> bool:
         """Return whether the deletion records show that a node replayed a deleted version."""
-        if isinstance(told, FolderAdded) or any(one.deleted for one in told.losers):
+        if isinstance(listed, FolderAdded) or any(one.deleted for one in listed.losers):
             return False
-        return self._was_deleted(path, Marked.parse(told.etag or "").history)
+        return self._was_deleted(path, Marked.parse(listed.etag or "").history)
 
     def _was_deleted(self, path: str, history: seals.History) -> bool:
         return bool(history) and seals.covers(self.server.notes.deleted(path), history)
 
-    def judged(self, told: _ListedEntry) -> _ListedEntry:
+    def judged(self, listed: _ListedEntry) -> _ListedEntry:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_back`."""
-        if isinstance(told, FolderAdded) or not self.is_back(told.path, told):
-            return told
-        return replace(told, version=str(Marked(strip_mark(told.version), {}, flaw=REPLAYED)))
+        if isinstance(listed, FolderAdded) or not self.is_back(listed.path, listed):
+            return listed
+        return replace(listed, version=str(Marked(strip_mark(listed.version), {}, flaw=REPLAYED)))
 
     async def look(
-        self, path: str, state: VersionSelector = NOW, most: int = _HEADER_READ_SIZE
+        self, path: str, state: VersionSelector = NOW, max_size: int = _HEADER_READ_SIZE
     ) -> Sealed:
         """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""
         try:
             with self.server.plainly():
-                there = await self.node.stat(self._encrypted_path(path, state), **state._asdict())
+                node_entry = await self.node.stat(self._encrypted_path(path, state), **state._asdict())
         except NotFoundError:
             await self.require_key()
             raise
-        return await self.open(path, there, state, most)
+        return await self.open(path, node_entry, state, max_size)
 
     def _encrypted_path(self, path: str, state: VersionSelector) -> str:
         return self.moved.get(state.version or "") or self.server.hide(path)
 
     async def open(
-        self, path: str, there: Entry, state: VersionSelector, most: int = _HEADER_READ_SIZE
+        self, path: str, node_entry: Entry, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
     ) -> Sealed:
         """Return the authenticated form of an entry on the node."""
-        if there.kind == "directory":
-            return Sealed(_named(there, path, mtime=there.updated_at, mtime_ns=None), state)
-        if there.kind == "symlink":  # our symlinks are stored as files
-            return Sealed(_forged(there, path, "it was written without the key"), state)
+        if node_entry.kind == "directory":
+            return Sealed(_named(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
+        if node_entry.kind == "symlink":  # our symlinks are stored as files
+            return Sealed(_forged(node_entry, path, "it was written without the key"), state)
         found = await self.read_seal(
-            path, state, most if there.size <= most else _HEADER_READ_SIZE
+            path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
         )
         if state != NOW:
             return found
@@ -167,32 +167,32 @@ class EncryptedStore:
         history = Marked.parse(found.entry.etag or "").history
         # Replacing all versions of a conflict requires the history of each.
         if found.entry.conflict or self._was_deleted(path, history):
-            told = (await self.server.look_up([path])).get(path)
-            if isinstance(told, FileAdded | LinkAdded) and (
-                told.losers or self.is_back(path, told)
+            listed = (await self.server.look_up([path])).get(path)
+            if isinstance(listed, FileAdded | LinkAdded) and (
+                listed.losers or self.is_back(path, listed)
             ):
-                return found._replace(entry=entry_of(self.judged(told), found.entry))
+                return found._replace(entry=entry_of(self.judged(listed), found.entry))
         return found
 
     async def read_seal(
-        self, path: str, state: VersionSelector, most: int = _HEADER_READ_SIZE
+        self, path: str, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
     ) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
         hidden = self._encrypted_path(path, state)
         with self.server.plainly():
-            async with self.node.open(hidden, stop=most, **state._asdict()) as download:
-                there, data = download.entry, await download.read()
+            async with self.node.open(hidden, stop=max_size, **state._asdict()) as download:
+                node_entry, data = download.entry, await download.read()
         try:
             first = PieceSplitter().feed(data[:MAX_CHUNK])[:1]
-            if not first and len(data) < there.size and most < MAX_CHUNK:
+            if not first and len(data) < node_entry.size and max_size < MAX_CHUNK:
                 return await self.read_seal(path, state, MAX_CHUNK)
             inner = path[len(self.root) + 1 :]
             seal = seals.open_seal(self.key, b"".join(first), inner, None)
         except ForgedError as error:
-            return Sealed(_forged(there, path, error.message), state)
+            return Sealed(_forged(node_entry, path, error.message), state)
         is_file = seal.kind == "file"
         entry = _named(
-            there,
+            node_entry,
             path,
             entry_type=FILE if is_file else SYMLINK,
             size=seal.size if is_file else len(seal.target.encode()),
@@ -200,12 +200,12 @@ class EncryptedStore:
             mtime_ns=seal.mtime_ns,
             content_type=_guess_media_type(path) if is_file else None,
             content_hash=seal.content.hex() if is_file else None,
-            etag=str(Marked(there.etag or "", seal.history, seal.mode)),
+            etag=str(Marked(node_entry.etag or "", seal.history, seal.mode)),
             executable=bool(seal.mode & 0o100),
             target=None if is_file else seal.target,
             mode=f"{seal.mode & 0o777:03o}" if is_file else None,
         )
-        return Sealed(entry, state, hidden, seal.pieces, data if len(data) == there.size else None)
+        return Sealed(entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None)
 
     async def pieces(self, sealed: Sealed) -> EncryptedPieces:
         """Return the pieces of a file after verifying their IDs against its header.
@@ -216,12 +216,12 @@ class EncryptedStore:
         """
         path = sealed.genuine().entry.path
         if sealed.whole is None and sealed.state == NOW:
-            told = (await self.server.look_up([path])).get(path)
-            if not isinstance(told, FileAdded) or strip_mark(told.etag) != strip_mark(
+            listed = (await self.server.look_up([path])).get(path)
+            if not isinstance(listed, FileAdded) or strip_mark(listed.etag) != strip_mark(
                 sealed.entry.etag
             ):
                 raise PreconditionError(f"{path} was changed concurrently; try again")
-            return self.pieces_of(path, winning_version(told))
+            return self.pieces_of(path, winning_version(listed))
         try:
             found = await (
                 self._pieces_by_rereading(sealed)
@@ -238,8 +238,8 @@ class EncryptedStore:
         """Return the pieces of a version from the change feed."""
         ids = parse_ids(require_authentic(path, version).chunk_ids)
 
-        async def fetch(some: range) -> list[bytes]:
-            wanted = ids[some.start : some.stop]
+        async def fetch(indexes: range) -> list[bytes]:
+            wanted = ids[indexes.start : indexes.stop]
             found = await self._chunks(wanted)
             if not found.keys() >= set(wanted):
                 raise UnavailableError(f"the node cannot provide all of {path} at the moment")
@@ -248,14 +248,14 @@ class EncryptedStore:
         return EncryptedPieces(ids, fetch)
 
     async def _chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
-        pauses = Backoff()
+        backoff = Backoff()
         for _ in range(_MAX_ATTEMPTS):
             try:
                 return await vault.read_chunks(self.node, ids)
             except UnavailableError as error:
                 if not error.is_passing:
                     raise
-                await self.node.rest(pauses)
+                await self.node.rest(backoff)
         return await vault.read_chunks(self.node, ids)
 
     async def _pieces_by_rereading(self, sealed: Sealed) -> EncryptedPieces:
@@ -270,11 +270,11 @@ class EncryptedStore:
         splitter.finish()
         ids, starts = ids[1:], list(accumulate(sizes))
 
-        async def fetch(some: range) -> list[bytes]:
+        async def fetch(indexes: range) -> list[bytes]:
             with self.server.plainly():
-                async with reading(start=starts[some.start], stop=starts[some.stop]) as download:
+                async with reading(start=starts[indexes.start], stop=starts[indexes.stop]) as download:
                     found = PieceSplitter().feed(await download.read())
-            if list(map(chunk_id, found)) != ids[some.start : some.stop]:
+            if list(map(chunk_id, found)) != ids[indexes.start : indexes.stop]:
                 raise forged_error(sealed.entry.path, "its pieces are not those that were written")
             return found
 
@@ -286,8 +286,8 @@ async def _pieces_from_bytes(whole: bytes) -> EncryptedPieces:
     pieces = splitter.feed(whole)[1:]
     splitter.finish()
 
-    async def fetch(some: range) -> list[bytes]:
-        return pieces[some.start : some.stop]
+    async def fetch(indexes: range) -> list[bytes]:
+        return pieces[indexes.start : indexes.stop]
 
     return EncryptedPieces(list(map(chunk_id, pieces)), fetch)
 
@@ -310,45 +310,45 @@ def require_authentic(path: str, version: Loser) -> Loser:
     return version
 
 
-def entry_of(told: FileAdded | LinkAdded, there: Entry) -> Entry:
-    """Convert an entry from `PrivateServer`, taking the node's timestamps from ``there``."""
-    if flaw := Marked.parse(told.version or "").flaw:
-        return replace(_forged(there, told.path, flaw), etag=told.etag)
+def entry_of(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entry:
+    """Convert an entry from `PrivateServer`, taking the node's timestamps from ``node_entry``."""
+    if flaw := Marked.parse(listed.version or "").flaw:
+        return replace(_forged(node_entry, listed.path, flaw), etag=listed.etag)
     entry = Entry(
-        path=told.path,
-        name=told.path.rpartition("/")[2],
-        created_at=there.created_at,
-        updated_at=told.updated_at or 0,
-        mtime=told.mtime or 0,
-        mtime_ns=told.mtime_ns,
-        etag=told.etag,
-        conflict=bool(told.losers),
-        version=strip_mark(told.version),
+        path=listed.path,
+        name=listed.path.rpartition("/")[2],
+        created_at=node_entry.created_at,
+        updated_at=listed.updated_at or 0,
+        mtime=listed.mtime or 0,
+        mtime_ns=listed.mtime_ns,
+        etag=listed.etag,
+        conflict=bool(listed.losers),
+        version=strip_mark(listed.version),
     )
-    if isinstance(told, LinkAdded):
-        size = len(told.target.encode())
-        return replace(entry, entry_type=SYMLINK, size=size, target=told.target)
+    if isinstance(listed, LinkAdded):
+        size = len(listed.target.encode())
+        return replace(entry, entry_type=SYMLINK, size=size, target=listed.target)
     return replace(
         entry,
-        size=told.size,
-        content_type=_guess_media_type(told.path),
-        content_hash=told.content_hash,
-        executable=bool(told.executable),
-        mode=told.mode,
+        size=listed.size,
+        content_type=_guess_media_type(listed.path),
+        content_hash=listed.content_hash,
+        executable=bool(listed.executable),
+        mode=listed.mode,
     )
 
 
-def _named(there: Entry, path: str, **facts: object) -> Entry:
-    return replace(there, path=path, name=path.rpartition("/")[2], hash="", **facts)
+def _named(node_entry: Entry, path: str, **fields: object) -> Entry:
+    return replace(node_entry, path=path, name=path.rpartition("/")[2], hash="", **fields)
 
 
-def _forged(there: Entry, path: str, flaw: str) -> ForgedEntry:
-    kept = {name: getattr(there, name) for name in ("created_at", "updated_at", "conflict")}
+def _forged(node_entry: Entry, path: str, flaw: str) -> ForgedEntry:
+    kept = {name: getattr(node_entry, name) for name in ("created_at", "updated_at", "conflict")}
     return ForgedEntry(
         path=path,
         name=path.rpartition("/")[2],
-        etag=str(Marked(strip_mark(there.etag), {})),
-        version=there.version,
+        etag=str(Marked(strip_mark(node_entry.etag), {})),
+        version=node_entry.version,
         flaw=flaw,
         **kept,
     )
@@ -358,13 +358,13 @@ def _guess_media_type(path: str) -> str:
     return mimetypes.guess_type(path)[0] or "application/octet-stream"
 
 
-async def map_concurrently(act: Callable[[A], Awaitable[T]], some: Iterable[A]) -> list[T]:
-    """Call ``act`` on each item with limited concurrency, and return the results in order."""
-    waiting, found = enumerate(some), {}
+async def map_concurrently(function: Callable[[A], Awaitable[T]], items: Iterable[A]) -> list[T]:
+    """Call ``function`` on each item with limited concurrency, and return the results in order."""
+    pending, found = enumerate(items), {}
 
     async def work() -> None:
-        for number, one in waiting:
-            found[number] = await act(one)
+        for number, one in pending:
+            found[number] = await function(one)
 
     await task_group(*(work() for _ in range(_CONCURRENCY)))
     return [found[number] for number in sorted(found)]
