@@ -131,17 +131,17 @@ async def unlock(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
         ForgedError: The slot or ``kdf.json`` was tampered with.
         OtherFolderError: The node has no key files for that folder.
     """
-    kdf, members = await read_keys(calls, root)
-    return await bridge.run(open_with_passphrase, root, kdf, members, passphrase)
+    kdf, slots = await read_keys(calls, root)
+    return await bridge.run(open_with_passphrase, root, kdf, slots, passphrase)
 
 
 def open_with_passphrase(
-    root: str, kdf: Kdf, members: Iterable[StoredSlot], passphrase: str
+    root: str, kdf: Kdf, slots: Iterable[StoredSlot], passphrase: str
 ) -> tuple[FolderKey, StoredSlot]:
     """Derive keys from a passphrase and try them on the slots. See `unlock`. Blocking."""
     try:
         # Earlier versions accepted passphrases in any encoding, so invalid UTF-8 is tried too.
-        return open_slots(root, kdf, members, kdf.stretch(passphrase))
+        return open_slots(root, kdf, slots, kdf.stretch(passphrase))
     except PassphraseError as error:
         if _is_utf8(passphrase):
             raise
@@ -158,16 +158,16 @@ def _is_utf8(passphrase: str) -> bool:
 
 
 def open_slots(
-    root: str, kdf: Kdf, members: Iterable[StoredSlot], stretched: PassphraseKeys
+    root: str, kdf: Kdf, slots: Iterable[StoredSlot], stretched: PassphraseKeys
 ) -> tuple[FolderKey, StoredSlot]:
     """Return the folder key and the slot that the derived keys unlock. See `unlock`."""
-    for member in members:
+    for stored_slot in slots:
         try:
-            key = member.slot.open(stretched)
+            key = stored_slot.slot.open(stretched)
         except ForgedError as error:
             raise ForgedError(f"{root} cannot be opened: {error.message}") from error
         if key is not None and key.id == kdf.key:
-            return key, member
+            return key, stored_slot
     raise PassphraseError(f"this passphrase does not open {root}; nothing was changed")
 
 
@@ -191,12 +191,12 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]
     )
     data = await read_small(calls, files)
     kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF}", None))
-    members = []
+    slots = []
     for file in files:
         with suppress(KeyError, *UNREADABLE):
             slot = msgspec.json.decode(data[file.path], type=Slot)
-            members.append(StoredSlot(file.path, file.etag or "", slot))
-    return kdf, members
+            slots.append(StoredSlot(file.path, file.etag or "", slot))
+    return kdf, slots
 
 
 def parse_kdf(root: str, data: bytes | None) -> Kdf:
@@ -226,9 +226,9 @@ async def add_slot(
     await _write(calls, await _slot_file(root, key, kdf, passphrase, label), replaces)
 
 
-async def remove_slots(calls: SyncCalls, members: Sequence[StoredSlot]) -> None:
+async def remove_slots(calls: SyncCalls, slots: Sequence[StoredSlot]) -> None:
     """Delete key slots. Like all deleted files, they remain in the history until purged."""
-    await _write(calls, {}, members)
+    await _write(calls, {}, slots)
 
 
 def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
@@ -247,28 +247,28 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
         OtherFolderError: An unencrypted folder is at the path of the marker file.
     """
     ignore_file = f"{store_path(root)}/{layout.IGNORE_FILE}"
-    there = await list_changes(
+    existing = await list_changes(
         calls, [path_to_literal_glob(root), path_to_literal_glob(ignore_file)]
     )
-    if any(folder.path == root for folder in there.directories_added):
+    if any(folder.path == root for folder in existing.directories_added):
         raise OtherFolderError(
             f"{root} is private, but the node has an unencrypted folder at that path. Nothing "
             f"was changed. Move that folder away (aeorsync mv {shlex.quote(root)} "
             f"{shlex.quote(root + '.plain')}); the marker file is then restored. To finish an "
             f"interrupted conversion: aeorsync private convert FOLDER {shlex.quote(root)}"
         )
-    entries: list[FileAdded | LinkAdded] = [*there.files_added, *there.symlinks_added]
+    entries: list[FileAdded | LinkAdded] = [*existing.files_added, *existing.symlinks_added]
     if not any(one.path == ignore_file for one in entries):
         # Another device may write it first, and a restricted API key may have no access to it.
         with suppress(PreconditionError, DeniedError, NotFoundError):
             await _write(calls, {ignore_file: _IGNORE_ALL})
-    over = next((one for one in entries if one.path == root), None)
-    if isinstance(over, FileAdded) and layout.is_marker_type(over.content_type):
+    at_root = next((one for one in entries if one.path == root), None)
+    if isinstance(at_root, FileAdded) and layout.is_marker_type(at_root.content_type):
         return ""
-    base = "" if over is None else over.etag or ""
+    base = "" if at_root is None else at_root.etag or ""
     with suppress(PreconditionError):  # another device wrote it first
         await _write(calls, {root: (layout.MARKER_CONTENT, layout.MARKER_TYPE)}, base=base)
-    if over is None:
+    if at_root is None:
         return f"the marker file {root} was deleted and has been restored"
     return (
         f"someone overwrote the marker file {root} with an unencrypted file. The marker file "
