@@ -55,10 +55,10 @@ class PrivateWrites(PrivateReadCalls):
         """Normalize and validate a path that is about to be modified."""
         if fork is not None:
             raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
-        own = self._require_inside(path)
-        if own == self.root:
-            raise ConflictError(f"{own} is the private folder itself; specify a path inside it")
-        return own
+        full_path = self._require_inside(path)
+        if full_path == self.root:
+            raise ConflictError(f"{full_path} is the private folder itself; specify a path inside it")
+        return full_path
 
     async def _stat_or_none(self, path: str) -> Entry | None:
         """Return the entry at a path, even if it is forged, or None."""
@@ -86,12 +86,12 @@ class PrivateWrites(PrivateReadCalls):
     ) -> list[CommitReply]:
         """Apply changes in as few commits as possible. Each commit applies deletions first."""
         replies = []
-        for some in _batches(steps):
+        for batch in _batches(steps):
             request = CommitRequest(
-                deletes=[one for one in some if isinstance(one, CommitDelete)],
-                folders=[one for one in some if isinstance(one, CommitFolder)],
-                files=[one for one in some if isinstance(one, CommitFile)],
-                links=[one for one in some if isinstance(one, CommitLink)],
+                deletes=[one for one in batch if isinstance(one, CommitDelete)],
+                folders=[one for one in batch if isinstance(one, CommitFolder)],
+                files=[one for one in batch if isinstance(one, CommitFile)],
+                links=[one for one in batch if isinstance(one, CommitLink)],
                 on_conflict=on_conflict,
             )
             replies.append(await self._server.commit(request, chunks, consistency=consistency))
@@ -100,12 +100,12 @@ class PrivateWrites(PrivateReadCalls):
     # The three upload methods of `put`
 
     async def _put_small(self, path: str, body: bytes, options: WriteOptions) -> Written:
-        own, batcher = (
+        full_path, batcher = (
             self._upload_target(path, options),
             ChunkBatcher(lambda _: b"", body, self.store.key),
         )
         chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
-        return await self._put(own, batcher, options, chunks)
+        return await self._put(full_path, batcher, options, chunks)
 
     async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
@@ -120,20 +120,20 @@ class PrivateWrites(PrivateReadCalls):
         options: WriteOptions,
         progress: Progress | None,
     ) -> Written:
-        own, batcher = (
+        full_path, batcher = (
             self._upload_target(path, options),
             ChunkBatcher(local.read, head, self.store.key),
         )
         await Upload(self._server, local.size, progress).send(batcher)
         await bridge.run(local.check)
-        return await self._put(own, batcher, options)
+        return await self._put(full_path, batcher, options)
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:
         if options.content_type is not None:
             raise BadRequestError(f"{self.root} is private: it does not store media types")
-        own = self._target(path, options.fork)
-        self._server.hide(own)  # raises if the path is too long
-        return own
+        full_path = self._target(path, options.fork)
+        self._server.hide(full_path)  # raises if the path is too long
+        return full_path
 
     async def _put(
         self, path: str, batcher: ChunkBatcher, options: WriteOptions, chunks: Sequence[Chunk] = ()
@@ -166,11 +166,11 @@ class PrivateWrites(PrivateReadCalls):
         """Create a folder and its parents, and return whether the folder is new."""
         if fork is None and self._require_inside(path) == self.root:
             return False
-        own = self._target(path, fork)
-        existing = await self._stat_or_none(own)
+        full_path = self._target(path, fork)
+        existing = await self._stat_or_none(full_path)
         if existing is not None and not existing.is_folder:
-            raise ConflictError(f"{own} is a {existing.kind}; nothing was changed")
-        await self.apply([[CommitFolder(path=own)]], consistency=consistency)
+            raise ConflictError(f"{full_path} is a {existing.kind}; nothing was changed")
+        await self.apply([[CommitFolder(path=full_path)]], consistency=consistency)
         return existing is None
 
     async def link(
@@ -183,16 +183,16 @@ class PrivateWrites(PrivateReadCalls):
         consistency: Consistency | None = None,
     ) -> Written:
         """Create or retarget a symbolic link. It is followed only within the private folder."""
-        own = self._target(path, fork)
+        full_path = self._target(path, fork)
         if not target.isprintable() or not 0 < len(target.encode()) <= MAX_TARGET:
             raise BadRequestError(
                 f"a symlink target must be printable text of 1 to {MAX_TARGET} bytes"
             )
-        link = CommitLink(path=own, target=target, base=await self._base(own, base))
+        link = CommitLink(path=full_path, target=target, base=await self._base(full_path, base))
         [reply] = await self.apply([[link]], "keep", consistency)
         [done] = reply.links
         size = len(target.encode())
-        return Written(path=own, size=size, etag=done.etag or "", conflict=done.conflict)
+        return Written(path=full_path, size=size, etag=done.etag or "", conflict=done.conflict)
 
     async def delete(
         self,
@@ -206,22 +206,22 @@ class PrivateWrites(PrivateReadCalls):
         confirmed: bool = False,
     ) -> None:
         """Delete a file, link or folder, and write the record that authenticates the deletion."""
-        own = self._target(path, fork)
-        entry = (await self.store.look(own)).entry
+        full_path = self._target(path, fork)
+        entry = (await self.store.look(full_path)).entry
         require_etag_match(entry, if_match)
         if entry.is_folder:
-            inside = await self._server.below(own)
-            if inside.keys() - {own} and not recursive:
+            inside = await self._server.below(full_path)
+            if inside.keys() - {full_path} and not recursive:
                 raise BadRequestError(
-                    f"{own} is not empty; to delete its contents too, use recursive"
+                    f"{full_path} is not empty; to delete its contents too, use recursive"
                 )
-            gone = [
+            deletes = [
                 delete_change(inside[one], confirmed=confirmed) for one in deepest_first(inside)
             ]
         else:
-            seen = entry.etag if base is None else await self._base(own, base)
-            gone = [CommitDelete(path=own, base=seen, confirmed=confirmed)]
-        await self.apply(([one] for one in gone), "refuse" if if_match else "keep", consistency)
+            seen = entry.etag if base is None else await self._base(full_path, base)
+            deletes = [CommitDelete(path=full_path, base=seen, confirmed=confirmed)]
+        await self.apply(([one] for one in deletes), "refuse" if if_match else "keep", consistency)
 
     async def move(
         self,
@@ -234,24 +234,24 @@ class PrivateWrites(PrivateReadCalls):
         consistency: Consistency | None = None,
     ) -> int:
         """Move a file, a link or a folder within the private folder. The result is always 0."""
-        own, destination = self._target(path, fork), self._target(to)
+        full_path, destination = self._target(path, fork), self._target(to)
         if if_match is not None:
-            require_etag_match((await self.store.look(own)).entry, if_match)
-        some = await self._sources(own, destination)
-        for one in some.values():
+            require_etag_match((await self.store.look(full_path)).entry, if_match)
+        entries = await self._sources(full_path, destination)
+        for one in entries.values():
             if one.losers:
                 raise ConflictError(
                     f"{one.path} is in conflict; resolve the conflict, then move it"
                 )
-        made = await self._copies(
-            some, own, destination, await self._check_destination(destination, replace=replace)
+        copy_steps = await self._copies(
+            entries, full_path, destination, await self._check_destination(destination, replace=replace)
         )
-        folders = [one for one in deepest_first(some) if isinstance(some[one], FolderAdded)]
+        folders = [one for one in deepest_first(entries) if isinstance(entries[one], FolderAdded)]
         steps: list[Step] = [
-            step if isinstance(some[old], FolderAdded) else [*step, delete_change(some[old])]
-            for old, step in made.items()
+            step if isinstance(entries[old], FolderAdded) else [*step, delete_change(entries[old])]
+            for old, step in copy_steps.items()
         ]
-        steps += ([delete_change(some[one])] for one in folders)
+        steps += ([delete_change(entries[one])] for one in folders)
         await self.apply(steps, consistency=consistency)
         return 0
 
@@ -273,23 +273,23 @@ class PrivateWrites(PrivateReadCalls):
             raise BadRequestError("exact requires a single source path; nothing was copied")
         into = self._target(folder) if exact else self._require_inside(folder)
         done = Copied([], [])
-        for own in sources:
-            destination = into if exact else f"{into}/{own.rpartition('/')[2]}"
+        for full_path in sources:
+            destination = into if exact else f"{into}/{full_path.rpartition('/')[2]}"
             try:
-                some = await self._sources(own, destination)
+                entries = await self._sources(full_path, destination)
                 existing = await (
                     self._check_destination(destination, replace=replace)
                     if exact
                     else self._below(destination)
                 )
-                made = await self._copies(some, own, destination, existing)
-                await self.apply(made.values(), consistency=consistency)
+                copy_steps = await self._copies(entries, full_path, destination, existing)
+                await self.apply(copy_steps.values(), consistency=consistency)
             except AeorError as error:
                 if exact or error.retry or not _is_about_a_path(error):
                     raise
-                done.errors.append(f"{own}: {error.message}")
+                done.errors.append(f"{full_path}: {error.message}")
             else:
-                done.copied.extend(destination + old[len(own) :] for old in made)
+                done.copied.extend(destination + old[len(full_path) :] for old in copy_steps)
         return done
 
     async def _below(self, path: str) -> dict[str, ListedEntry]:
@@ -299,10 +299,10 @@ class PrivateWrites(PrivateReadCalls):
         if paths.is_inside(TreePath(destination), path):
             raise BadRequestError(f"{path} cannot be moved or copied onto or into itself")
         await self._server.notes.read()
-        some = await self._below(path)
-        if not some:
+        entries = await self._below(path)
+        if not entries:
             raise NotFoundError(f"not found: {path}")
-        return {inner: self.store.judged(one) for inner, one in some.items()}
+        return {inner: self.store.judged(one) for inner, one in entries.items()}
 
     async def _check_destination(
         self, destination: str, *, replace: bool
@@ -315,28 +315,28 @@ class PrivateWrites(PrivateReadCalls):
 
     async def _copies(
         self,
-        some: dict[str, ListedEntry],
+        entries: dict[str, ListedEntry],
         path: str,
         destination: str,
         existing: dict[str, ListedEntry],
     ) -> dict[str, Step]:
         """Return the changes that write each entry at its new path, keyed by its old path."""
         steps: dict[str, Step] = {}
-        for old in reversed(deepest_first(some)):
-            one, new = some[old], destination + old[len(path) :]
+        for old in reversed(deepest_first(entries)):
+            one, new = entries[old], destination + old[len(path) :]
             self._server.hide(paths.parse(new))  # raises early if the path is too long
-            over = existing.get(new)
+            replaced = existing.get(new)
             if isinstance(one, FolderAdded):
-                room = (
-                    [] if over is None or isinstance(over, FolderAdded) else [delete_change(over)]
+                deletes = (
+                    [] if replaced is None or isinstance(replaced, FolderAdded) else [delete_change(replaced)]
                 )
-                steps[old] = [*room, CommitFolder(path=new, mode=one.mode)]
-            elif isinstance(over, FolderAdded):
+                steps[old] = [*deletes, CommitFolder(path=new, mode=one.mode)]
+            elif isinstance(replaced, FolderAdded):
                 raise ConflictError(f"{new} is a folder; nothing was changed")
             else:
                 version = require_authentic(old, winning_version(one))
                 steps[old] = [
-                    rewrite_change(version, new, "" if over is None else over.etag or "")
+                    rewrite_change(version, new, "" if replaced is None else replaced.etag or "")
                 ]
         return steps
 
@@ -348,9 +348,9 @@ def delete_change(one: ListedEntry, *, confirmed: bool = False) -> CommitDelete:
     return CommitDelete(path=one.path, base=one.etag, confirmed=confirmed)
 
 
-def deepest_first(some: Iterable[str]) -> list[str]:
+def deepest_first(unsorted: Iterable[str]) -> list[str]:
     """Sort paths so that each folder comes after its contents."""
-    return sorted(some, key=lambda path: path.split("/"), reverse=True)
+    return sorted(unsorted, key=lambda path: path.split("/"), reverse=True)
 
 
 def _is_about_a_path(error: AeorError) -> bool:
@@ -358,17 +358,17 @@ def _is_about_a_path(error: AeorError) -> bool:
 
 
 def _batches(steps: Iterable[Step]) -> Iterator[list[Change]]:
-    some: list[Change] = []
+    batch: list[Change] = []
     pieces = 0
     for step in steps:
         more = sum(len(one.chunk_ids) for one in step if isinstance(one, CommitFile)) // HASH_SIZE
-        if some and (len(some) + len(step) > MAX_CHANGES or pieces + more > _MAX_PIECES):
-            yield some
-            some, pieces = [], 0
-        some += step
+        if batch and (len(batch) + len(step) > MAX_CHANGES or pieces + more > _MAX_PIECES):
+            yield batch
+            batch, pieces = [], 0
+        batch += step
         pieces += more
-    if some:
-        yield some
+    if batch:
+        yield batch
 
 
 add_released_names(__name__)
