@@ -70,7 +70,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
                 server.hide(full_path), limit, before=before, consistency=consistency
             )
         entries = [
-            replace(entry, examples=[*filter(None, map(server.show, entry.examples))])
+            replace(entry, examples=[*filter(None, map(server.decrypt_path, entry.examples))])
             for entry in page.entries
         ]
         return replace(page, path=full_path, entries=entries)
@@ -78,7 +78,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     async def conflicts(self, *, consistency: Consistency | None = None) -> list[Conflict]:
         """Return the conflicts in this folder, in tree order."""
         found = await self._node.conflicts(consistency=consistency)
-        by_path = {path: one for one in found if (path := self._server.show(one.path))}
+        by_path = {path: one for one in found if (path := self._server.decrypt_path(one.path))}
         order = sorted(by_path, key=lambda path: path.split("/"))
         return await map_concurrently(
             lambda path: self._decrypt_conflict(path, by_path[path]), order

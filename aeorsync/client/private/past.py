@@ -137,7 +137,7 @@ class PrivateHistoryCalls(PrivateWrites):
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
         with self._server.plainly():
             some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
-        shown = ((self._server.show(one.path), one) for one in some)
+        shown = ((self._server.decrypt_path(one.path), one) for one in some)
         return [
             replace(one, path=full_path, name=full_path.rpartition("/")[2])
             for full_path, one in shown
@@ -387,12 +387,12 @@ class PrivateHistoryCalls(PrivateWrites):
                     check_content=check_content,
                 )
             for one in page.changes:
-                if (full_path := self._server.show(one.path)) not in {None, self.root}:
+                if (full_path := self._server.decrypt_path(one.path)) not in {None, self.root}:
                     changes.append(replace(one, path=full_path, was_at=None))
                     if one.was_at is not None and one.version is not None:
                         versions = one.version, *one.others
                         self.store.moved.update(dict.fromkeys(versions, one.was_at))
-            unknown += filter(None, map(self._server.show, page.unknown))
+            unknown += filter(None, map(self._server.decrypt_path, page.unknown))
             if (after := page.next) is None:
                 changes.sort(key=lambda one: one.path.split("/"))
                 return replace(page, changes=changes, unknown=unknown)

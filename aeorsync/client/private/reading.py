@@ -238,7 +238,7 @@ class PrivateReadCalls(BaseClient):
         while pending:
             pages, pending = await map_concurrently(read, pending), []
             for one in (one for page in pages for one in page):
-                plain = self._server.show(one.path)
+                plain = self._server.decrypt_path(one.path)
                 if plain is not None:
                     found[plain] = one
                 has_foreign_entries |= plain is None and not one.name.startswith(".")

@@ -185,7 +185,7 @@ async def _swap_stores(
         existing = await vault.list_changes(node, [f"{paths.path_to_literal_glob(store)}/**"])
         # Delete the deletion records. Their files are kept, so nothing is lost. Files written just
         # now are handled in the next attempt.
-        records = [one for one in existing.files_added if old.server.show(one.path) is None]
+        records = [one for one in existing.files_added if old.server.decrypt_path(one.path) is None]
         folders = deepest_first({store, *(one.path for one in existing.directories_added)})
         deletion = [CommitDelete(path=one.path, base=one.etag) for one in records]
         deletion += [CommitDelete(path=one, folder=True) for one in folders]

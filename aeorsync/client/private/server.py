@@ -148,7 +148,7 @@ class PrivateServer:
             raise error
         return hidden
 
-    def show(self, encrypted_path: str) -> str | None:
+    def decrypt_path(self, encrypted_path: str) -> str | None:
         """Return the plaintext path for a path on the node, or None if it has none."""
         if encrypted_path == self._store:
             return self.root
@@ -163,7 +163,7 @@ class PrivateServer:
 
         def decrypt_paths_in(text: str) -> str:
             hidden = rf"{re.escape(self._store)}(?:/[\w+-]+)*"
-            return re.sub(hidden, lambda one: self.show(one[0]) or one[0], text, flags=re.ASCII)
+            return re.sub(hidden, lambda one: self.decrypt_path(one[0]) or one[0], text, flags=re.ASCII)
 
         try:
             yield
@@ -300,7 +300,7 @@ class PrivateServer:
         """Return entries with plaintext paths, omitting those that cannot be decrypted."""
         found = []
         for one in entries:
-            if (path := self.show(one.path)) is not None:
+            if (path := self.decrypt_path(one.path)) is not None:
                 found.append(replace(one, path=path))
             elif exists and not (self._is_own(one.path) or one.path.endswith(NAME_CONTINUATION)):
                 self._foreign.add(one.path)
@@ -425,7 +425,7 @@ class PrivateServer:
             async for event in stream:
                 entries = event.payload.get("entries")
                 if isinstance(entries, list):
-                    paths = (self.show(one["path"]) for one in entries if "path" in one)
+                    paths = (self.decrypt_path(one["path"]) for one in entries if "path" in one)
                     event.payload["entries"] = [{"path": path} for path in paths if path]
                 yield event
 
@@ -497,7 +497,7 @@ class PrivateServer:
             links=done[len(request.files) :],
             deletes=self._decrypt_committed(reply.deletes),
             folders=self._decrypt_committed(reply.folders),
-            above=tuple(path for path in map(self.show, reply.above) if path),
+            above=tuple(path for path in map(self.decrypt_path, reply.above) if path),
         )
 
     async def _with_bases(self, request: CommitRequest) -> CommitRequest:
@@ -588,7 +588,7 @@ class PrivateServer:
                 request = replace(request, deletes=rest, op="")
 
     def _decrypt_committed(self, some: Iterable[Committed]) -> list[Committed]:
-        return [replace(one, path=path) for one in some if (path := self.show(one.path))]
+        return [replace(one, path=path) for one in some if (path := self.decrypt_path(one.path))]
 
     async def committed(self, op: str) -> CommitReply:
         """Raise `NotFoundError`, as a stored result has no headers. `diff` shows the outcome."""
