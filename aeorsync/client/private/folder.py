@@ -65,7 +65,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     ) -> Timeline:
         """Return the changes in a directory, which the node derives from the encrypted files."""
         full_path, server = self._require_inside(path), self._server
-        with server.plainly():
+        with server.plaintext_errors():
             page = await self._node.timeline(
                 server.hide(full_path), limit, before=before, consistency=consistency
             )
@@ -90,7 +90,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         Versions that fail authentication have kind ``forged``.
         """
         full_path = self._require_inside(path)
-        with self._server.plainly():
+        with self._server.plaintext_errors():
             found = await self._node.conflict(
                 self._server.hide(full_path), consistency=consistency
             )
@@ -162,7 +162,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         discarded = _pick_version(conflict, version)
         if discarded.is_winner:
             raise ConflictError(f"cannot discard the winning version of {conflict.path}")
-        with self._server.plainly():
+        with self._server.plaintext_errors():
             await self._server.give_up(conflict.path, discarded.id)
         current = await self._stat_or_none(conflict.path)
         return Resolved(

@@ -70,7 +70,7 @@ class PrivateHistoryCalls(PrivateWrites):
     ) -> History:
         """Return a path's history. Versions that fail authentication have kind ``forged``."""
         full_path = self._require_inside(path)
-        with self._server.plainly():
+        with self._server.plaintext_errors():
             found = await self._node.history(
                 self._server.hide(full_path), limit, consistency=consistency
             )
@@ -135,7 +135,7 @@ class PrivateHistoryCalls(PrivateWrites):
         )
 
     async def _list_trash(self, path: str, consistency: Consistency | None) -> list[Trashed]:
-        with self._server.plainly():
+        with self._server.plaintext_errors():
             some = await self._node.trash(self._server.hide(path), None, consistency=consistency)
         shown = ((self._server.decrypt_path(one.path), one) for one in some)
         return [
@@ -146,7 +146,7 @@ class PrivateHistoryCalls(PrivateWrites):
 
     async def _last_deleted(self, path: str) -> tuple[Entry, VersionSelector] | None:
         """Return the most recently deleted version of a path, or None if its content is gone."""
-        with suppress(NotFoundError), self._server.plainly():
+        with suppress(NotFoundError), self._server.plaintext_errors():
             kept = (await self._node.history(self._server.hide(path))).kept
             for one in sorted(kept, key=lambda one: one.given_up_at, reverse=True):
                 if one.end == "deleted":
@@ -377,7 +377,7 @@ class PrivateHistoryCalls(PrivateWrites):
             raise NotFoundError(text + await self._history_start_hint(at)) from error
         changes, unknown, after = [], list[str](), None
         while True:
-            with self._server.plainly():
+            with self._server.plaintext_errors():
                 page = await self._node.restore(
                     self._server.hide(path),
                     at=at,

@@ -158,7 +158,7 @@ class PrivateServer:
         return None
 
     @contextmanager
-    def plainly(self) -> Iterator[None]:
+    def plaintext_errors(self) -> Iterator[None]:
         """Replace encrypted paths with plaintext paths in errors from the node."""
 
         def decrypt_paths_in(text: str) -> str:
@@ -477,7 +477,7 @@ class PrivateServer:
             links=[],
             origins=[],  # they have plaintext names
         )
-        with self.plainly():
+        with self.plaintext_errors():
             reply = await self._send(
                 hidden, [*headers, *record_changes.chunks, *chunks], along, consistency
             )

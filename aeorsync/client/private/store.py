@@ -140,7 +140,7 @@ class EncryptedStore:
     ) -> Sealed:
         """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""
         try:
-            with self.server.plainly():
+            with self.server.plaintext_errors():
                 node_entry = await self.node.stat(self._encrypted_path(path, state), **state._asdict())
         except NotFoundError:
             await self.require_key()
@@ -179,7 +179,7 @@ class EncryptedStore:
     ) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
         hidden = self._encrypted_path(path, state)
-        with self.server.plainly():
+        with self.server.plaintext_errors():
             async with self.node.open(hidden, stop=max_size, **state._asdict()) as download:
                 node_entry, data = download.entry, await download.read()
         try:
@@ -261,7 +261,7 @@ class EncryptedStore:
     async def _pieces_by_rereading(self, sealed: Sealed) -> EncryptedPieces:
         reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
         splitter, ids, sizes = PieceSplitter(), [], []
-        with self.server.plainly():
+        with self.server.plaintext_errors():
             async with reading() as download:
                 async for data in download:
                     for piece in splitter.feed(data):
@@ -271,7 +271,7 @@ class EncryptedStore:
         ids, starts = ids[1:], list(accumulate(sizes))
 
         async def fetch(indexes: range) -> list[bytes]:
-            with self.server.plainly():
+            with self.server.plaintext_errors():
                 async with reading(start=starts[indexes.start], stop=starts[indexes.stop]) as download:
                     found = PieceSplitter().feed(await download.read())
             if list(map(chunk_id, found)) != ids[indexes.start : indexes.stop]:
