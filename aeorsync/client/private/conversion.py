@@ -257,7 +257,7 @@ class Conversion:
 
 async def _list_encrypted(folder: AsyncPrivateFolder) -> Listing:
     await folder.store.server.notes.read()
-    found = await folder.store.server.below(folder.root)
+    found = await folder.store.server.list_subtree(folder.root)
     return {path[len(folder.root) :]: one for path, one in found.items() if path != folder.root}
 
 

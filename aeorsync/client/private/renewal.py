@@ -332,7 +332,7 @@ async def encrypt_and_upload(
 
 async def _list_all(store: EncryptedStore) -> dict[str, ListedEntry]:
     """Return all entries of a folder, keyed by relative paths like ``/a/b``."""
-    found = await store.server.below(store.root)
+    found = await store.server.list_subtree(store.root)
     return {path[len(store.root) :]: one for path, one in found.items() if path != store.root}
 
 

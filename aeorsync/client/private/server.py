@@ -230,7 +230,7 @@ class PrivateServer:
             globs = [path_to_literal_glob(self._store), f"{path_to_literal_glob(self._store)}/**"]
         return await self._list_matching(globs, hidden.__contains__)
 
-    async def below(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
+    async def list_subtree(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entry at a path and all its descendants."""
         top = self.hide(path)
         globs = [_glob(top), _glob(top, "/**")]

@@ -210,7 +210,7 @@ class PrivateWrites(PrivateReadCalls):
         entry = (await self.store.look(full_path)).entry
         require_etag_match(entry, if_match)
         if entry.is_folder:
-            inside = await self._server.below(full_path)
+            inside = await self._server.list_subtree(full_path)
             if inside.keys() - {full_path} and not recursive:
                 raise BadRequestError(
                     f"{full_path} is not empty; to delete its contents too, use recursive"
@@ -293,7 +293,7 @@ class PrivateWrites(PrivateReadCalls):
         return done
 
     async def _below(self, path: str) -> dict[str, ListedEntry]:
-        return {} if await self._stat_or_none(path) is None else await self._server.below(path)
+        return {} if await self._stat_or_none(path) is None else await self._server.list_subtree(path)
 
     async def _sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
@@ -311,7 +311,7 @@ class PrivateWrites(PrivateReadCalls):
         existing = await self._stat_or_none(destination)
         if existing is not None and (existing.is_folder or not replace):
             raise ConflictError(f"{destination} already exists; nothing was changed")
-        return {} if existing is None else await self._server.below(destination)
+        return {} if existing is None else await self._server.list_subtree(destination)
 
     async def _copies(
         self,
