@@ -73,7 +73,7 @@ async def route(
 
     folder = AsyncPrivateFolder(client, root, await _key(client, root, wanted[0]))
     if not await roots.is_marker(root):
-        for remark in await folder.store.server.remarks(repair=True):
+        for remark in await folder.store.server.collect_warnings(repair=True):
             say(Text(f"note: {printable(remark)}", "yellow"), err=True)
     return folder
 

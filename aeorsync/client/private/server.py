@@ -251,7 +251,7 @@ class PrivateServer:
         entries += (*found.symlinks_added, *found.directories_added)
         return {one.path: one for one in entries}
 
-    async def remarks(self, *, repair: bool) -> list[str]:
+    async def collect_warnings(self, *, repair: bool) -> list[str]:
         """Return unreported warnings. With ``repair``, also restore a lost marker file."""
         found = []
         if self._foreign:

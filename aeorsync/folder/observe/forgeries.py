@@ -55,7 +55,7 @@ async def defer_forged_paths(
 
     ``sends`` says whether this pass may write to the node.
     """
-    for text in await server.remarks(repair=sends):
+    for text in await server.collect_warnings(repair=sends):
         context.report(Noted("", text))
     remote_states = {path: remote.decode(row) for path, row in remote_changes}
     if not (remote_states or context.ledger.journal.forged):
