@@ -140,7 +140,7 @@ class PrivateServer:
 
     def hide(self, path: str) -> str:
         """Return the encrypted path on the node for a plaintext path in this folder."""
-        inner = self.key.hide(self._inner(path))
+        inner = self.key.hide(self._relative_path(path))
         hidden = f"{self._store}/{inner}" if inner else self._store
         if len(hidden.encode()) > MAX_PATH:
             error = TooDeepError(f"its encrypted path is longer than {MAX_PATH} bytes")
@@ -176,7 +176,7 @@ class PrivateServer:
                 error.path = decrypt_paths_in(error.path)
             raise
 
-    def _inner(self, path: str) -> str:
+    def _relative_path(self, path: str) -> str:
         if path != self.root and not path.startswith(f"{self.root}/"):
             raise BadRequestError(f"{path} is not in the private folder {self.root}")
         return path[len(self.root) + 1 :]
@@ -309,7 +309,7 @@ class PrivateServer:
     def _open(
         self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
     ) -> _DecryptedVersion:
-        ids, inner = ids_of(version), self._inner(path)
+        ids, inner = ids_of(version), self._relative_path(path)
         flaw = NO_SEAL if ids else "it was written without the key"
         if ids and ids[0] in headers:
             try:
@@ -520,7 +520,7 @@ class PrivateServer:
 
     def _build_header(self, one: CommitFile | CommitLink, *, is_edit: bool) -> _DecryptedVersion:
         try:
-            inner = self._inner(parse_path(one.path))  # the node cannot check the names
+            inner = self._relative_path(parse_path(one.path))  # the node cannot check the names
         except AeorError as error:
             error.path = one.path
             raise
