@@ -181,7 +181,7 @@ class PrivateServer:
             raise BadRequestError(f"{path} is not in the private folder {self.root}")
         return path[len(self.root) + 1 :]
 
-    def _is_own(self, hidden: str) -> bool:
+    def _is_internal_or_outside(self, hidden: str) -> bool:
         """Return whether an undecryptable path is part of the format or outside the store."""
         first = hidden[len(self._store) + 1 :].partition("/")[0]
         is_inside = hidden.startswith(f"{self._store}/")
@@ -302,7 +302,7 @@ class PrivateServer:
         for one in entries:
             if (path := self.decrypt_path(one.path)) is not None:
                 found.append(replace(one, path=path))
-            elif exists and not (self._is_own(one.path) or one.path.endswith(NAME_CONTINUATION)):
+            elif exists and not (self._is_internal_or_outside(one.path) or one.path.endswith(NAME_CONTINUATION)):
                 self._foreign.add(one.path)
         return found
 
