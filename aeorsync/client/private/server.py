@@ -133,7 +133,7 @@ class PrivateServer:
         self._clock = SystemClock() if clock is None else clock
         self._last_edit = 0
         self.notes = DeletionRecords(calls, root, key)
-        self._foreign: set[str] = set()
+        self._foreign_paths: set[str] = set()
         self._is_marker_verified = False
 
     # Paths
@@ -254,13 +254,13 @@ class PrivateServer:
     async def collect_warnings(self, *, repair: bool) -> list[str]:
         """Return unreported warnings. With ``repair``, also restore a lost marker file."""
         found = []
-        if self._foreign:
-            first, more = min(self._foreign), len(self._foreign) - 1
+        if self._foreign_paths:
+            first, more = min(self._foreign_paths), len(self._foreign_paths) - 1
             found.append(
                 f"{first}{f' and {more} more' * bool(more)}: written or moved there without "
                 "the key, so not part of the private folder; ignored"
             )
-            self._foreign.clear()
+            self._foreign_paths.clear()
         if repair and not self._is_marker_verified:
             try:
                 found.append(await vault.repair_marker(self._calls, self.root))
@@ -303,7 +303,7 @@ class PrivateServer:
             if (path := self.decrypt_path(one.path)) is not None:
                 found.append(replace(one, path=path))
             elif exists and not (self._is_internal_or_outside(one.path) or one.path.endswith(NAME_CONTINUATION)):
-                self._foreign.add(one.path)
+                self._foreign_paths.add(one.path)
         return found
 
     def _open(
