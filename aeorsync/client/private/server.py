@@ -218,7 +218,7 @@ class PrivateServer:
             await self.notes.read()  # also verifies the key
         if page.full or self.root in reported:
             self._is_marker_verified = False
-        return replace(page, changes=await self._translate(page.changes))
+        return replace(page, changes=await self._decrypt_changes(page.changes))
 
     async def look_up(
         self, paths: Iterable[str]
@@ -240,7 +240,7 @@ class PrivateServer:
         self, globs: Sequence[str], is_wanted: Callable[[str], bool]
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         existing = await vault.list_changes(self._calls, globs) if globs else Changes()
-        found = await self._translate(
+        found = await self._decrypt_changes(
             Changes(
                 files_added=[one for one in existing.files_added if is_wanted(one.path)],
                 symlinks_added=[one for one in existing.symlinks_added if is_wanted(one.path)],
@@ -271,7 +271,7 @@ class PrivateServer:
             self._is_marker_verified = True
         return [text for text in found if text]
 
-    async def _translate(self, changes: Changes) -> Changes:
+    async def _decrypt_changes(self, changes: Changes) -> Changes:
         files = self._decrypt_paths([*changes.files_added, *changes.files_modified], exists=True)
         links = self._decrypt_paths(
             [*changes.symlinks_added, *changes.symlinks_modified], exists=True
