@@ -306,7 +306,7 @@ class PrivateServer:
                 self._foreign_paths.add(one.path)
         return found
 
-    def _open(
+    def _decrypt_version(
         self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
     ) -> _DecryptedVersion:
         ids, inner = ids_of(version), self._relative_path(path)
@@ -323,7 +323,7 @@ class PrivateServer:
         )
 
     def _entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
-        decrypted = self._open(file.path, file, headers)
+        decrypted = self._decrypt_version(file.path, file, headers)
         seal, losers = decrypted.seal, [self._loser(file.path, one, headers) for one in file.losers]
         histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
         common_fields: dict[str, Any] = {
@@ -362,7 +362,7 @@ class PrivateServer:
                 node_id=loser.node_id,
                 updated_at=loser.updated_at,
             )
-        decrypted = self._open(path, loser, headers)
+        decrypted = self._decrypt_version(path, loser, headers)
         seal = decrypted.seal
         return replace(
             loser,
