@@ -284,7 +284,7 @@ class PrivateServer:
         headers = await vault.read_chunks(self._calls, first)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [_without_chunks(link) for link in links]
-        entries = await bridge.run(lambda: [self._entry(file, headers) for file in files])
+        entries = await bridge.run(lambda: [self._decrypt_entry(file, headers) for file in files])
         return Changes(
             files_added=[one for one in entries if isinstance(one, FileAdded)],
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
@@ -322,7 +322,7 @@ class PrivateServer:
             Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw
         )
 
-    def _entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
+    def _decrypt_entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
         decrypted = self._decrypt_version(file.path, file, headers)
         seal, losers = decrypted.seal, [self._loser(file.path, one, headers) for one in file.losers]
         histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
