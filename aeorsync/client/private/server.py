@@ -290,7 +290,7 @@ class PrivateServer:
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
             files_deleted=self._decrypt_paths([*changes.files_deleted, *changes.symlinks_deleted]),
             directories_added=[
-                replace(one, losers=[self._loser(one.path, x, headers) for x in one.losers])
+                replace(one, losers=[self._decrypt_loser(one.path, x, headers) for x in one.losers])
                 for one in folders
             ],
             directories_deleted=self._decrypt_paths(changes.directories_deleted),
@@ -324,7 +324,7 @@ class PrivateServer:
 
     def _decrypt_entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
         decrypted = self._decrypt_version(file.path, file, headers)
-        seal, losers = decrypted.seal, [self._loser(file.path, one, headers) for one in file.losers]
+        seal, losers = decrypted.seal, [self._decrypt_loser(file.path, one, headers) for one in file.losers]
         histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
         common_fields: dict[str, Any] = {
             "path": file.path,
@@ -351,7 +351,7 @@ class PrivateServer:
             **common_fields,
         )
 
-    def _loser(self, path: str, loser: Loser, headers: Mapping[bytes, bytes]) -> Loser:
+    def _decrypt_loser(self, path: str, loser: Loser, headers: Mapping[bytes, bytes]) -> Loser:
         if loser.deleted or loser.kind == "directory":
             text = str(Marked(loser.version, {}))
             return Loser(
