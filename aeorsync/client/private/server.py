@@ -381,7 +381,7 @@ class PrivateServer:
 
     async def seen(self, versions: Mapping[str, Held]) -> SeenReply:
         """Return the current status of some versions, as reported by the node."""
-        paths, request = self._hide_versions(versions)
+        paths, request = self._encrypt_version_paths(versions)
         reply = await self._calls.seen(request)
         lists = reply.stands, reply.past, reply.late, reply.hidden, reply.confirmed
         *plain, confirmed = ([paths[one] for one in some if one in paths] for some in lists)
@@ -391,11 +391,11 @@ class PrivateServer:
         self, versions: Mapping[str, Held], *, confirm: bool = False
     ) -> dict[str, int]:
         """Return the deletion times of versions. With ``confirm``, also confirm the deletions."""
-        paths, request = self._hide_versions(versions)
+        paths, request = self._encrypt_version_paths(versions)
         times = await self._calls.deletions(request, confirm=confirm)
         return {paths[one]: when for one, when in times.items() if one in paths}
 
-    def _hide_versions(
+    def _encrypt_version_paths(
         self, versions: Mapping[str, Held]
     ) -> tuple[dict[str, str], dict[str, Held]]:
         """Return the plaintext paths and the node's form of the versions, by encrypted path."""
