@@ -451,7 +451,7 @@ class PrivateServer:
         *,
         is_edit: bool = True,
     ) -> CommitReply:
-        _, request = await asyncio.gather(self.notes.read(), self._with_bases(request))
+        _, request = await asyncio.gather(self.notes.read(), self._fill_missing_bases(request))
         written: list[CommitFile | CommitLink] = [*request.files, *request.links]
         new_versions = await bridge.run(
             lambda: [self._build_header(one, is_edit=is_edit) for one in written]
@@ -500,7 +500,7 @@ class PrivateServer:
             above=tuple(path for path in map(self.decrypt_path, reply.above) if path),
         )
 
-    async def _with_bases(self, request: CommitRequest) -> CommitRequest:
+    async def _fill_missing_bases(self, request: CommitRequest) -> CommitRequest:
         """Use the current version as the base of changes that have none, to get its history."""
         changes: list[CommitFile | CommitLink | CommitDelete] = [*request.files, *request.links]
         changes += [one for one in request.deletes if not one.folder]
