@@ -530,7 +530,7 @@ class PrivateServer:
             writer = self._writer if history else 1 + randomness.below(seals.MAX_INITIAL_WRITER)
             # The edit must differ from all deleted edits, even if a clock was set back.
             deleted = self.notes.deleted(f"{self.root}/{inner}").get(writer, 0)
-            history = seals.with_edit(history, writer, max(self._next_edit(), deleted + 1))
+            history = seals.with_edit(history, writer, max(self._next_edit_number(), deleted + 1))
         edits = sorted(history.items())
         mtime_ns = self._clock.now_ns() if one.mtime_ns is None else one.mtime_ns
         if isinstance(one, CommitLink):
@@ -555,7 +555,7 @@ class PrivateServer:
             Seal("file", inner, edits, one.size, content, pieces, mtime_ns, mode, ""), ids
         )
 
-    def _next_edit(self) -> int:
+    def _next_edit_number(self) -> int:
         self._last_edit = max(self._last_edit, self._clock.now_ms())
         return self._last_edit
 
