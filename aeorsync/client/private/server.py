@@ -469,7 +469,7 @@ class PrivateServer:
         record_changes = self.notes.write(request.deletes)
         hidden = replace(
             request,
-            deletes=[*self._deletes(request.deletes), *record_changes.deletes],
+            deletes=[*self._encrypt_deletes(request.deletes), *record_changes.deletes],
             folders=[
                 replace(one, path=self.hide(one.path), mtime_ns=None) for one in request.folders
             ],
@@ -559,7 +559,7 @@ class PrivateServer:
         self._last_edit = max(self._last_edit, self._clock.now_ms())
         return self._last_edit
 
-    def _deletes(self, deletes: Iterable[CommitDelete]) -> list[CommitDelete]:
+    def _encrypt_deletes(self, deletes: Iterable[CommitDelete]) -> list[CommitDelete]:
         found = []
         for one in deletes:
             path = self.hide(one.path)
