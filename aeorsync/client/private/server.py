@@ -478,7 +478,7 @@ class PrivateServer:
             origins=[],  # they have plaintext names
         )
         with self.plaintext_errors():
-            reply = await self._send(
+            reply = await self._send_commit(
                 hidden, [*headers, *record_changes.chunks, *chunks], along, consistency
             )
         done = [
@@ -568,7 +568,7 @@ class PrivateServer:
                 found.append(CommitDelete(path=parent, folder=True))
         return found
 
-    async def _send(
+    async def _send_commit(
         self,
         request: CommitRequest,
         chunks: Sequence[Chunk],
