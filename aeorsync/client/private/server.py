@@ -596,7 +596,7 @@ class PrivateServer:
 
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Resolve a conflict by rewriting the chosen version as a successor of all versions."""
-        entry, versions = await self._versions(path)
+        entry, versions = await self._conflict_versions(path)
         if if_match is not None and strip_mark(if_match) != strip_mark(entry.etag):
             raise PreconditionError(f"the versions of {path} have changed; nothing was changed")
         chosen = pick_version(path, versions, pick)
@@ -610,7 +610,7 @@ class PrivateServer:
 
     async def give_up(self, path: str, version: str) -> None:
         """Discard one losing version, after rewriting the winner as its successor."""
-        _, (visible, *losers) = await self._versions(path)
+        _, (visible, *losers) = await self._conflict_versions(path)
         loser = pick_version(path, losers, version)
         base = Marked.parse(visible.etag)
         history = seals.merge_histories((base.history, Marked.parse(loser.version).history))
@@ -618,7 +618,7 @@ class PrivateServer:
         where = url_path("/sync/conflicts", self.hide(path))
         await self._calls.call("POST", where, {"give_up": strip_mark(version)})
 
-    async def _versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
+    async def _conflict_versions(self, path: str) -> tuple[FileAdded | LinkAdded, list[Loser]]:
         """Return the entry at a path and all its versions, with the winner first."""
         entry = (await self.look_up([path])).get(path)
         if entry is None or isinstance(entry, FolderAdded) or not entry.losers:
