@@ -106,7 +106,7 @@ class _DecryptedVersion(NamedTuple):
     pieces: list[bytes]
     flaw: str = ""
 
-    def mark(self, text: str | None) -> str:
+    def annotate(self, text: str | None) -> str:
         return str(Marked(text or "", self.seal.history, self.seal.mode, self.flaw))
 
 
@@ -330,8 +330,8 @@ class PrivateServer:
             "path": file.path,
             "hash": file.hash,
             "etag": str(Marked(file.etag or "", seals.merge_histories(histories), seal.mode)),
-            "base": decrypted.mark(file.base) if file.base else None,
-            "version": decrypted.mark(file.version),
+            "base": decrypted.annotate(file.base) if file.base else None,
+            "version": decrypted.annotate(file.version),
             "mtime": seal.mtime_ns // NS_PER_MS,
             "mtime_ns": seal.mtime_ns,
             "updated_at": file.updated_at,
@@ -366,8 +366,8 @@ class PrivateServer:
         seal = decrypted.seal
         return replace(
             loser,
-            version=decrypted.mark(loser.version),
-            etag=decrypted.mark(loser.etag),
+            version=decrypted.annotate(loser.version),
+            etag=decrypted.annotate(loser.etag),
             kind=seal.kind,
             size=seal.size,
             content_hash=seal.content.hex(),
@@ -486,8 +486,8 @@ class PrivateServer:
                 reported,
                 path=one.path,
                 size=decrypted.seal.size,
-                etag=decrypted.mark(reported.etag),
-                version=decrypted.mark(reported.version),
+                etag=decrypted.annotate(reported.etag),
+                version=decrypted.annotate(reported.version),
             )
             for one, decrypted, reported in zip(written, new_versions, reply.files, strict=False)
         ]
