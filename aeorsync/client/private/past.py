@@ -459,7 +459,7 @@ class PrivateHistoryCalls(PrivateWrites):
         """Upload any missing pieces of a past version and return the change that writes it."""
         if entry.is_folder:
             return CommitFolder(path=path, mode=entry.mode or "755")
-        sealed = (await self.store.look(entry.path, state, SMALL_VERSION_SIZE)).genuine()
+        sealed = (await self.store.look(entry.path, state, SMALL_VERSION_SIZE)).require_authentic()
         entry = sealed.entry
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)

@@ -108,7 +108,7 @@ class PrivateReadCalls(BaseClient):
             if follow
             else self.store.look(full_path, state)
         )
-        return replace(found.genuine().entry, path=full_path, name=paths.name(full_path))
+        return replace(found.require_authentic().entry, path=full_path, name=paths.name(full_path))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
@@ -159,7 +159,7 @@ class PrivateReadCalls(BaseClient):
             await self._follow_symlinks(
                 full_path, VersionSelector(version, snapshot, fork), with_content=True
             )
-        ).genuine()
+        ).require_authentic()
         if found.entry.is_folder:
             raise BadRequestError(f"{full_path} is a directory, not a file")
         require_etag_match(found.entry, if_match)

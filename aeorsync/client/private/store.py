@@ -83,7 +83,7 @@ class Sealed(NamedTuple):
     pieces: bytes = b""  # `Seal.pieces`
     whole: bytes | None = None  # all stored bytes, if they were read
 
-    def genuine(self) -> "Sealed":
+    def require_authentic(self) -> "Sealed":
         """Return this version, or raise an exception if it failed authentication."""
         if isinstance(self.entry, ForgedEntry):
             raise authentication_error(self.entry.path, self.entry.flaw)
@@ -214,7 +214,7 @@ class EncryptedStore:
             ForgedError: The IDs do not match the header.
             PreconditionError: The file changed after it was looked up.
         """
-        path = sealed.genuine().entry.path
+        path = sealed.require_authentic().entry.path
         if sealed.whole is None and sealed.state == NOW:
             listed = (await self.server.look_up([path])).get(path)
             if not isinstance(listed, FileAdded) or strip_mark(listed.etag) != strip_mark(
