@@ -81,7 +81,7 @@ class Sealed(NamedTuple):
     state: VersionSelector = NOW
     hidden: str = ""
     pieces: bytes = b""  # `Seal.pieces`
-    whole: bytes | None = None  # all stored bytes, if they were read
+    stored_bytes: bytes | None = None  # all stored bytes, if they were read
 
     def require_authentic(self) -> "Sealed":
         """Return this version, or raise an exception if it failed authentication."""
@@ -215,7 +215,7 @@ class EncryptedStore:
             PreconditionError: The file changed after it was looked up.
         """
         path = sealed.require_authentic().entry.path
-        if sealed.whole is None and sealed.state == NOW:
+        if sealed.stored_bytes is None and sealed.state == NOW:
             listed = (await self.server.look_up([path])).get(path)
             if not isinstance(listed, FileAdded) or strip_mark(listed.etag) != strip_mark(
                 sealed.entry.etag
@@ -225,8 +225,8 @@ class EncryptedStore:
         try:
             found = await (
                 self._pieces_by_rereading(sealed)
-                if sealed.whole is None
-                else _pieces_from_bytes(sealed.whole)
+                if sealed.stored_bytes is None
+                else _pieces_from_bytes(sealed.stored_bytes)
             )
         except ForgedError as error:
             raise forged_error(path, error.message) from error
