@@ -80,7 +80,7 @@ class Sealed(NamedTuple):
     entry: Entry
     state: VersionSelector = NOW
     hidden: str = ""
-    pieces: bytes = b""  # `Seal.pieces`
+    pieces_hash: bytes = b""  # `Seal.pieces`
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
 
     def require_authentic(self) -> "Sealed":
@@ -230,7 +230,7 @@ class EncryptedStore:
             )
         except ForgedError as error:
             raise forged_error(path, error.message) from error
-        if seals.pieces_hash(found.ids) != sealed.pieces:
+        if seals.pieces_hash(found.ids) != sealed.pieces_hash:
             raise forged_error(path, "its pieces are not those that were written")
         return found
 
