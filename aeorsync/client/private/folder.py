@@ -177,7 +177,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             raise PreconditionError(f"{conflict.path} has changed; nothing was done")
         await self._server.notes.read()
         listed = (await self._server.look_up([conflict.path])).get(conflict.path)
-        if listed is not None and self.store.is_back(conflict.path, listed):
+        if listed is not None and self.store.is_replayed(conflict.path, listed):
             raise forged_error(conflict.path, REPLAYED)
         return conflict
 

@@ -256,7 +256,7 @@ class _Copier:
         late = await _list_all(source)
         await aside.server.notes.read()
         new = {
-            path: one for path, one in late.items() if not aside.is_back(aside.root + path, one)
+            path: one for path, one in late.items() if not aside.is_replayed(aside.root + path, one)
         }
         await self._copy(source, target, new)
         for path in deepest_first(late):

@@ -120,7 +120,7 @@ class EncryptedStore:
         """Raise `OtherFolderError` unless ``data`` is the ``kdf.json`` of our key."""
         vault.require_key(self.root, vault.parse_kdf(self.root, data), self.key)
 
-    def is_back(self, path: str, listed: FileAdded | LinkAdded | FolderAdded) -> bool:
+    def is_replayed(self, path: str, listed: FileAdded | LinkAdded | FolderAdded) -> bool:
         """Return whether the deletion records show that a node replayed a deleted version."""
         if isinstance(listed, FolderAdded) or any(one.deleted for one in listed.losers):
             return False
@@ -130,8 +130,8 @@ class EncryptedStore:
         return bool(history) and seals.covers(self.server.notes.deleted(path), history)
 
     def judged(self, listed: _ListedEntry) -> _ListedEntry:
-        """Return a current entry from `PrivateServer`, marked as forged if it `is_back`."""
-        if isinstance(listed, FolderAdded) or not self.is_back(listed.path, listed):
+        """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
+        if isinstance(listed, FolderAdded) or not self.is_replayed(listed.path, listed):
             return listed
         return replace(listed, version=str(Marked(strip_mark(listed.version), {}, flaw=REPLAYED)))
 
@@ -169,7 +169,7 @@ class EncryptedStore:
         if found.entry.conflict or self._was_deleted(path, history):
             listed = (await self.server.look_up([path])).get(path)
             if isinstance(listed, FileAdded | LinkAdded) and (
-                listed.losers or self.is_back(path, listed)
+                listed.losers or self.is_replayed(path, listed)
             ):
                 return found._replace(entry=entry_of(self.judged(listed), found.entry))
         return found
