@@ -262,7 +262,7 @@ class PrivateReadCalls(BaseClient):
         async def decrypt_entry(path: str) -> Entry | None:
             one = listed.get(path)
             if one is not None and not isinstance(one, FolderAdded):
-                return entry_of(self.store.judged(one), remote[path])
+                return entry_of(self.store.mark_if_replayed(one), remote[path])
             with suppress(NotFoundError):
                 return (await self.store.open(path, remote[path], state)).entry
             return None

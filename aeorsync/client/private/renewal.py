@@ -235,7 +235,7 @@ class _Copier:
         """Make the target match the source, without sending already copied files again."""
         await source.require_key()
         await source.server.notes.read()
-        now = {path: source.judged(one) for path, one in (await _list_all(source)).items()}
+        now = {path: source.mark_if_replayed(one) for path, one in (await _list_all(source)).items()}
         states = {path: _change_signature(one) for path, one in now.items()}
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:

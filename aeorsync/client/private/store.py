@@ -129,7 +129,7 @@ class EncryptedStore:
     def _was_deleted(self, path: str, history: seals.History) -> bool:
         return bool(history) and seals.covers(self.server.notes.deleted(path), history)
 
-    def judged(self, listed: _ListedEntry) -> _ListedEntry:
+    def mark_if_replayed(self, listed: _ListedEntry) -> _ListedEntry:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
         if isinstance(listed, FolderAdded) or not self.is_replayed(listed.path, listed):
             return listed
@@ -171,7 +171,7 @@ class EncryptedStore:
             if isinstance(listed, FileAdded | LinkAdded) and (
                 listed.losers or self.is_replayed(path, listed)
             ):
-                return found._replace(entry=entry_of(self.judged(listed), found.entry))
+                return found._replace(entry=entry_of(self.mark_if_replayed(listed), found.entry))
         return found
 
     async def read_seal(

@@ -302,7 +302,7 @@ class PrivateWrites(PrivateReadCalls):
         entries = await self._below(path)
         if not entries:
             raise NotFoundError(f"not found: {path}")
-        return {inner: self.store.judged(one) for inner, one in entries.items()}
+        return {inner: self.store.mark_if_replayed(one) for inner, one in entries.items()}
 
     async def _check_destination(
         self, destination: str, *, replace: bool
