@@ -158,7 +158,7 @@ class EncryptedStore:
             return Sealed(_named(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
         if node_entry.kind == "symlink":  # our symlinks are stored as files
             return Sealed(_forged(node_entry, path, "it was written without the key"), state)
-        found = await self.read_seal(
+        found = await self.read_header(
             path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
         )
         if state != NOW:
@@ -174,7 +174,7 @@ class EncryptedStore:
                 return found._replace(entry=entry_of(self.mark_if_replayed(listed), found.entry))
         return found
 
-    async def read_seal(
+    async def read_header(
         self, path: str, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
     ) -> Sealed:
         """Read and verify the header of a version that is a file on the node."""
@@ -185,7 +185,7 @@ class EncryptedStore:
         try:
             first = PieceSplitter().feed(data[:MAX_CHUNK])[:1]
             if not first and len(data) < node_entry.size and max_size < MAX_CHUNK:
-                return await self.read_seal(path, state, MAX_CHUNK)
+                return await self.read_header(path, state, MAX_CHUNK)
             inner = path[len(self.root) + 1 :]
             seal = seals.open_seal(self.key, b"".join(first), inner, None)
         except ForgedError as error:
