@@ -463,7 +463,7 @@ class PrivateHistoryCalls(PrivateWrites):
         entry = sealed.entry
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)
-        pieces = await self.store.pieces(sealed)
+        pieces = await self.store.verified_pieces(sealed)
         missing_ids = await self._server.check(pieces.ids)
         for at in range(0, len(pieces.ids), PIECES_PER_FETCH):
             if not missing_ids.isdisjoint(some := pieces.ids[at : at + PIECES_PER_FETCH]):

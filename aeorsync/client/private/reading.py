@@ -164,7 +164,7 @@ class PrivateReadCalls(BaseClient):
             raise BadRequestError(f"{full_path} is a directory, not a file")
         require_etag_match(found.entry, if_match)
         entry = replace(found.entry, path=full_path, name=paths.name(full_path))
-        pieces = await self.store.pieces(found)
+        pieces = await self.store.verified_pieces(found)
         download = PrivateDownload(entry, self.store.key, pieces, start, stop)
         try:
             yield download

@@ -207,7 +207,7 @@ class EncryptedStore:
         )
         return Sealed(entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None)
 
-    async def pieces(self, sealed: Sealed) -> EncryptedPieces:
+    async def verified_pieces(self, sealed: Sealed) -> EncryptedPieces:
         """Return the pieces of a file after verifying their IDs against its header.
 
         Raises:
