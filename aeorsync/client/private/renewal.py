@@ -293,7 +293,7 @@ class _Copier:
         if isinstance(change, CommitLink):
             return change
         entry = Entry(path=old, size=one.size, content_hash=one.content_hash)
-        download = PrivateDownload(entry, source.key, source.pieces_of(old, one), 0, None)
+        download = PrivateDownload(entry, source.key, source.pieces_from_feed(old, one), 0, None)
         try:
             piece_ids = await encrypt_and_upload(
                 download.read, target.store, self._report_progress

@@ -221,7 +221,7 @@ class EncryptedStore:
                 sealed.entry.etag
             ):
                 raise PreconditionError(f"{path} was changed concurrently; try again")
-            return self.pieces_of(path, winning_version(listed))
+            return self.pieces_from_feed(path, winning_version(listed))
         try:
             found = await (
                 self._pieces_by_rereading(sealed)
@@ -234,7 +234,7 @@ class EncryptedStore:
             raise forged_error(path, "its pieces are not those that were written")
         return found
 
-    def pieces_of(self, path: str, version: Loser) -> EncryptedPieces:
+    def pieces_from_feed(self, path: str, version: Loser) -> EncryptedPieces:
         """Return the pieces of a version from the change feed."""
         ids = parse_ids(require_authentic(path, version).chunk_ids)
 
