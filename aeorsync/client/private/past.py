@@ -391,7 +391,7 @@ class PrivateHistoryCalls(PrivateWrites):
                     changes.append(replace(one, path=full_path, was_at=None))
                     if one.was_at is not None and one.version is not None:
                         versions = one.version, *one.others
-                        self.store.moved.update(dict.fromkeys(versions, one.was_at))
+                        self.store.moved_paths.update(dict.fromkeys(versions, one.was_at))
             unknown += filter(None, map(self._server.decrypt_path, page.unknown))
             if (after := page.next) is None:
                 changes.sort(key=lambda one: one.path.split("/"))

@@ -99,7 +99,7 @@ class EncryptedStore:
         self.key = key
         self.server = PrivateServer(node, root, key)
         self.kdf = f"{vault.store_path(root)}/{layout.KDF}"
-        self.moved: dict[str, str] = {}
+        self.moved_paths: dict[str, str] = {}
         """The node's paths of versions that were moved with their whole folder, by version ID."""
 
     def part(self, folder: str) -> PrivateServer:
@@ -148,7 +148,7 @@ class EncryptedStore:
         return await self.open(path, node_entry, state, max_size)
 
     def _encrypted_path(self, path: str, state: VersionSelector) -> str:
-        return self.moved.get(state.version or "") or self.server.hide(path)
+        return self.moved_paths.get(state.version or "") or self.server.hide(path)
 
     async def open(
         self, path: str, node_entry: Entry, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
