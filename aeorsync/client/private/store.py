@@ -240,14 +240,14 @@ class EncryptedStore:
 
         async def fetch(indexes: range) -> list[bytes]:
             wanted = ids[indexes.start : indexes.stop]
-            found = await self._chunks(wanted)
+            found = await self._read_chunks_with_retries(wanted)
             if not found.keys() >= set(wanted):
                 raise UnavailableError(f"the node cannot provide all of {path} at the moment")
             return [found[name] for name in wanted]
 
         return EncryptedPieces(ids, fetch)
 
-    async def _chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
+    async def _read_chunks_with_retries(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         backoff = Backoff()
         for _ in range(_MAX_ATTEMPTS):
             try:
