@@ -51,7 +51,7 @@ _MAX_PIECES: Final = 200_000
 class PrivateWrites(PrivateReadCalls):
     """Calls that modify files and paths in a private folder."""
 
-    def _target(self, path: str, fork: str | None = None) -> TreePath:
+    def _require_writable(self, path: str, fork: str | None = None) -> TreePath:
         """Normalize and validate a path that is about to be modified."""
         if fork is not None:
             raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
@@ -131,7 +131,7 @@ class PrivateWrites(PrivateReadCalls):
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:
         if options.content_type is not None:
             raise BadRequestError(f"{self.root} is private: it does not store media types")
-        full_path = self._target(path, options.fork)
+        full_path = self._require_writable(path, options.fork)
         self._server.hide(full_path)  # raises if the path is too long
         return full_path
 
@@ -166,7 +166,7 @@ class PrivateWrites(PrivateReadCalls):
         """Create a folder and its parents, and return whether the folder is new."""
         if fork is None and self._require_inside(path) == self.root:
             return False
-        full_path = self._target(path, fork)
+        full_path = self._require_writable(path, fork)
         existing = await self._stat_or_none(full_path)
         if existing is not None and not existing.is_folder:
             raise ConflictError(f"{full_path} is a {existing.kind}; nothing was changed")
@@ -183,7 +183,7 @@ class PrivateWrites(PrivateReadCalls):
         consistency: Consistency | None = None,
     ) -> Written:
         """Create or retarget a symbolic link. It is followed only within the private folder."""
-        full_path = self._target(path, fork)
+        full_path = self._require_writable(path, fork)
         if not target.isprintable() or not 0 < len(target.encode()) <= MAX_TARGET:
             raise BadRequestError(
                 f"a symlink target must be printable text of 1 to {MAX_TARGET} bytes"
@@ -206,7 +206,7 @@ class PrivateWrites(PrivateReadCalls):
         confirmed: bool = False,
     ) -> None:
         """Delete a file, link or folder, and write the record that authenticates the deletion."""
-        full_path = self._target(path, fork)
+        full_path = self._require_writable(path, fork)
         entry = (await self.store.look(full_path)).entry
         require_etag_match(entry, if_match)
         if entry.is_folder:
@@ -234,7 +234,7 @@ class PrivateWrites(PrivateReadCalls):
         consistency: Consistency | None = None,
     ) -> int:
         """Move a file, a link or a folder within the private folder. The result is always 0."""
-        full_path, destination = self._target(path, fork), self._target(to)
+        full_path, destination = self._require_writable(path, fork), self._require_writable(to)
         if if_match is not None:
             require_etag_match((await self.store.look(full_path)).entry, if_match)
         entries = await self._sources(full_path, destination)
@@ -267,11 +267,11 @@ class PrivateWrites(PrivateReadCalls):
     ) -> Copied:
         """Copy files, links and folders within the private folder."""
         sources = [
-            self._target(one, fork) for one in ([paths] if isinstance(paths, str) else paths)
+            self._require_writable(one, fork) for one in ([paths] if isinstance(paths, str) else paths)
         ]
         if exact and len(sources) != 1:
             raise BadRequestError("exact requires a single source path; nothing was copied")
-        into = self._target(folder) if exact else self._require_inside(folder)
+        into = self._require_writable(folder) if exact else self._require_inside(folder)
         done = Copied([], [])
         for full_path in sources:
             destination = into if exact else f"{into}/{full_path.rpartition('/')[2]}"
