@@ -66,7 +66,7 @@ class PrivateWrites(PrivateReadCalls):
             return (await self.store.look(path)).entry
         return None
 
-    async def _base(self, path: str, base: str | None) -> str:
+    async def _base_etag(self, path: str, base: str | None) -> str:
         """Return the base ETag of a write. Its annotation holds the history for the new header."""
         if base is None:
             existing = await self._stat_or_none(path)
@@ -143,7 +143,7 @@ class PrivateWrites(PrivateReadCalls):
             chunk_ids=b"".join(batcher.names),
             content_hash=batcher.content_hash,
             size=batcher.size,
-            base=await self._base(path, options.base),
+            base=await self._base_etag(path, options.base),
             mtime_ns=None if options.mtime_ns is None else clamp_mtime(options.mtime_ns),
             executable=options.executable,
             mode=print_mode(is_executable=False, closed=options.closed),
@@ -188,7 +188,7 @@ class PrivateWrites(PrivateReadCalls):
             raise BadRequestError(
                 f"a symlink target must be printable text of 1 to {MAX_TARGET} bytes"
             )
-        link = CommitLink(path=full_path, target=target, base=await self._base(full_path, base))
+        link = CommitLink(path=full_path, target=target, base=await self._base_etag(full_path, base))
         [reply] = await self.apply([[link]], "keep", consistency)
         [done] = reply.links
         size = len(target.encode())
@@ -219,7 +219,7 @@ class PrivateWrites(PrivateReadCalls):
                 delete_change(inside[one], confirmed=confirmed) for one in deepest_first(inside)
             ]
         else:
-            seen = entry.etag if base is None else await self._base(full_path, base)
+            seen = entry.etag if base is None else await self._base_etag(full_path, base)
             deletes = [CommitDelete(path=full_path, base=seen, confirmed=confirmed)]
         await self.apply(([one] for one in deletes), "refuse" if if_match else "keep", consistency)
 
