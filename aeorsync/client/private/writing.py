@@ -105,7 +105,7 @@ class PrivateWrites(PrivateReadCalls):
             ChunkBatcher(lambda _: b"", body, self.store.key),
         )
         chunks = await bridge.run(lambda: list(map(as_chunk, batcher.batch().values())))
-        return await self._put(full_path, batcher, options, chunks)
+        return await self._commit_upload(full_path, batcher, options, chunks)
 
     async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
@@ -126,7 +126,7 @@ class PrivateWrites(PrivateReadCalls):
         )
         await Upload(self._server, local.size, progress).send(batcher)
         await bridge.run(local.check)
-        return await self._put(full_path, batcher, options)
+        return await self._commit_upload(full_path, batcher, options)
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:
         if options.content_type is not None:
@@ -135,7 +135,7 @@ class PrivateWrites(PrivateReadCalls):
         self._server.hide(full_path)  # raises if the path is too long
         return full_path
 
-    async def _put(
+    async def _commit_upload(
         self, path: str, batcher: ChunkBatcher, options: WriteOptions, chunks: Sequence[Chunk] = ()
     ) -> Written:
         file = CommitFile(
