@@ -166,7 +166,7 @@ class PrivateHistoryCalls(PrivateWrites):
             if current is not None:
                 raise ConflictError(f"{full_path} already exists; rename or delete it first")
             raise NotFoundError(f"nothing was deleted at {full_path}")
-        now = await self._below(full_path)
+        now = await self._subtree_or_empty(full_path)
         files = {one for one, reported in now.items() if hasattr(reported, "etag")}
         blocked = {one.path for one in some if files.intersection(ancestors(TreePath(one.path)))}
         some = [one for one in some if one.path not in blocked]

@@ -280,7 +280,7 @@ class PrivateWrites(PrivateReadCalls):
                 existing = await (
                     self._check_destination(destination, replace=replace)
                     if exact
-                    else self._below(destination)
+                    else self._subtree_or_empty(destination)
                 )
                 copy_steps = await self._copies(entries, full_path, destination, existing)
                 await self.apply(copy_steps.values(), consistency=consistency)
@@ -292,14 +292,14 @@ class PrivateWrites(PrivateReadCalls):
                 done.copied.extend(destination + old[len(full_path) :] for old in copy_steps)
         return done
 
-    async def _below(self, path: str) -> dict[str, ListedEntry]:
+    async def _subtree_or_empty(self, path: str) -> dict[str, ListedEntry]:
         return {} if await self._stat_or_none(path) is None else await self._server.list_subtree(path)
 
     async def _sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
             raise BadRequestError(f"{path} cannot be moved or copied onto or into itself")
         await self._server.notes.read()
-        entries = await self._below(path)
+        entries = await self._subtree_or_empty(path)
         if not entries:
             raise NotFoundError(f"not found: {path}")
         return {inner: self.store.mark_if_replayed(one) for inner, one in entries.items()}
