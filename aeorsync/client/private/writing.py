@@ -237,7 +237,7 @@ class PrivateWrites(PrivateReadCalls):
         full_path, destination = self._require_writable(path, fork), self._require_writable(to)
         if if_match is not None:
             require_etag_match((await self.store.look(full_path)).entry, if_match)
-        entries = await self._sources(full_path, destination)
+        entries = await self._list_sources(full_path, destination)
         for one in entries.values():
             if one.losers:
                 raise ConflictError(
@@ -276,7 +276,7 @@ class PrivateWrites(PrivateReadCalls):
         for full_path in sources:
             destination = into if exact else f"{into}/{full_path.rpartition('/')[2]}"
             try:
-                entries = await self._sources(full_path, destination)
+                entries = await self._list_sources(full_path, destination)
                 existing = await (
                     self._check_destination(destination, replace=replace)
                     if exact
@@ -295,7 +295,7 @@ class PrivateWrites(PrivateReadCalls):
     async def _subtree_or_empty(self, path: str) -> dict[str, ListedEntry]:
         return {} if await self._stat_or_none(path) is None else await self._server.list_subtree(path)
 
-    async def _sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
+    async def _list_sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
             raise BadRequestError(f"{path} cannot be moved or copied onto or into itself")
         await self._server.notes.read()
