@@ -243,7 +243,7 @@ class PrivateWrites(PrivateReadCalls):
                 raise ConflictError(
                     f"{one.path} is in conflict; resolve the conflict, then move it"
                 )
-        copy_steps = await self._copies(
+        copy_steps = await self._plan_copies(
             entries, full_path, destination, await self._check_destination(destination, replace=replace)
         )
         folders = [one for one in deepest_first(entries) if isinstance(entries[one], FolderAdded)]
@@ -282,7 +282,7 @@ class PrivateWrites(PrivateReadCalls):
                     if exact
                     else self._subtree_or_empty(destination)
                 )
-                copy_steps = await self._copies(entries, full_path, destination, existing)
+                copy_steps = await self._plan_copies(entries, full_path, destination, existing)
                 await self.apply(copy_steps.values(), consistency=consistency)
             except AeorError as error:
                 if exact or error.retry or not _is_about_a_path(error):
@@ -313,7 +313,7 @@ class PrivateWrites(PrivateReadCalls):
             raise ConflictError(f"{destination} already exists; nothing was changed")
         return {} if existing is None else await self._server.list_subtree(destination)
 
-    async def _copies(
+    async def _plan_copies(
         self,
         entries: dict[str, ListedEntry],
         path: str,
