@@ -205,8 +205,8 @@ class PrivateServer:
         part = self.hide(self._part)
         kdf = f"{self._store}/{layout.KDF}"
         globs = [
-            _glob(part),
-            _glob(part, "/**"),
+            _bounded_glob(part),
+            _bounded_glob(part, "/**"),
             path_to_literal_glob(kdf),
             path_to_literal_glob(self.root),
         ]
@@ -225,7 +225,7 @@ class PrivateServer:
     ) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entries at some paths, omitting paths that do not exist."""
         hidden = set(map(self.hide, paths))
-        globs = sorted(map(_glob, hidden))
+        globs = sorted(map(_bounded_glob, hidden))
         if len(globs) > _MAX_GLOBS:
             globs = [path_to_literal_glob(self._store), f"{path_to_literal_glob(self._store)}/**"]
         return await self._list_matching(globs, hidden.__contains__)
@@ -233,7 +233,7 @@ class PrivateServer:
     async def list_subtree(self, path: str) -> dict[str, FileAdded | LinkAdded | FolderAdded]:
         """Return the current entry at a path and all its descendants."""
         top = self.hide(path)
-        globs = [_glob(top), _glob(top, "/**")]
+        globs = [_bounded_glob(top), _bounded_glob(top, "/**")]
         return await self._list_matching(globs, lambda one: f"{one}/".startswith(f"{top}/"))
 
     async def _list_matching(
@@ -662,7 +662,7 @@ class PrivateServer:
         return {recipe.id for recipe in recipes}
 
 
-def _glob(hidden: str, tail: str = "") -> str:
+def _bounded_glob(hidden: str, tail: str = "") -> str:
     """Return the glob for a path, or for an ancestor's contents if that glob is too long."""
     while len(f"{path_to_literal_glob(hidden)}/**".encode()) > MAX_GLOB:
         hidden, tail = hidden.rpartition("/")[0], "/**"
