@@ -283,7 +283,7 @@ class PrivateServer:
         first = (ids[0] for one in versions if (ids := ids_of(one)))
         headers = await vault.read_chunks(self._calls, first)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
-        files += [_without_chunks(link) for link in links]
+        files += [_link_as_empty_file(link) for link in links]
         entries = await bridge.run(lambda: [self._decrypt_entry(file, headers) for file in files])
         return Changes(
             files_added=[one for one in entries if isinstance(one, FileAdded)],
@@ -669,7 +669,7 @@ def _bounded_glob(hidden: str, tail: str = "") -> str:
     return path_to_literal_glob(hidden) + tail
 
 
-def _without_chunks(link: LinkAdded) -> FileAdded:
+def _link_as_empty_file(link: LinkAdded) -> FileAdded:
     return FileAdded(
         path=link.path,
         hash=link.hash,
