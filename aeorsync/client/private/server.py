@@ -94,7 +94,7 @@ REPLAYED: Final = "it was deleted, and has reappeared on the node without the ke
 """The failure reason that callers detect from the deletion records."""
 _MAX_GLOBS: Final = 20
 """Maximum paths per lookup request. For more paths, the whole folder is listed."""
-_EMPTY: Final = content_hash(b"")
+_EMPTY_CONTENT_HASH: Final = content_hash(b"")
 _Path = TypeVar("_Path", PathOnly, FolderAdded, FileAdded, LinkAdded)
 _Written = TypeVar("_Written", CommitFile, CommitLink, CommitDelete)
 
@@ -319,7 +319,7 @@ class PrivateServer:
             except ForgedError as error:
                 flaw = error.message
         return _DecryptedVersion(
-            Seal("file", inner, [], 0, _EMPTY, b"", 0, modes.PLAIN, ""), [], flaw
+            Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.PLAIN, ""), [], flaw
         )
 
     def _decrypt_entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
