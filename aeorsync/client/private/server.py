@@ -86,7 +86,7 @@ from aeorsync.wire.sync import (
     SeenReply,
 )
 
-NO_SEAL: Final = "the node cannot give its seal"
+HEADER_UNAVAILABLE: Final = "the node cannot give its seal"
 """The only failure reason that may be temporary, because the chunk may be on an offline node.
 
 Ledgers store this text and the sync client compares it, so the wording must not change."""
@@ -310,7 +310,7 @@ class PrivateServer:
         self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
     ) -> _DecryptedVersion:
         ids, inner = ids_of(version), self._relative_path(path)
-        flaw = NO_SEAL if ids else "it was written without the key"
+        flaw = HEADER_UNAVAILABLE if ids else "it was written without the key"
         if ids and ids[0] in headers:
             try:
                 return _DecryptedVersion(

@@ -18,7 +18,7 @@ from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import EncryptedPieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewriting import winning_version
-from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
+from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
@@ -298,7 +298,7 @@ def authentication_error(path: str, flaw: str) -> AeorError:
         UnavailableError(
             f"{path}: the node cannot provide the file's authenticated header at the moment"
         )
-        if flaw == NO_SEAL
+        if flaw == HEADER_UNAVAILABLE
         else forged_error(path, flaw)
     )
 

@@ -22,7 +22,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.private.server import NO_SEAL, REPLAYED, PrivateServer
+from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
 from aeorsync.core.private.seals import History, Marked, covers, merge_histories, strip_mark
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
@@ -73,9 +73,9 @@ async def defer_forged_paths(
     release = shlex.join(["aeorsync", "sync", "release", str(context.root.path)])
     advice = _ADVICE.format(local.printable(release))
     for path in sorted(forged.keys() - first - released):
-        if forged[path] == NO_SEAL:
+        if forged[path] == HEADER_UNAVAILABLE:
             context.report_problem(
-                path, ProblemReason.MISSING_CONTENT, f"{NO_SEAL}; it is tried again"
+                path, ProblemReason.MISSING_CONTENT, f"{HEADER_UNAVAILABLE}; it is tried again"
             )
         else:
             context.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
@@ -151,7 +151,7 @@ async def _recheck_with_server(
     """Request missing authentication data again, and files that lost to a directory."""
     absolute = context.scope.absolute
     paths = [
-        path for path, why in forged.items() if why == NO_SEAL or is_folder(remote_states[path])
+        path for path, why in forged.items() if why == HEADER_UNAVAILABLE or is_folder(remote_states[path])
     ]
     there = await server.look_up(map(absolute, paths))
     for path in paths:
@@ -166,7 +166,7 @@ async def _recheck_with_server(
                 merge_histories((*beside, deleted.get(path, {}))), held
             ):
                 del forged[path]
-        elif forged[path] == NO_SEAL:
+        elif forged[path] == HEADER_UNAVAILABLE:
             state = remote.state_of(entry)
             if state != remote_states[path]:
                 await bridge.run(context.ledger.add_pending, {path: remote.encode(state)})
@@ -202,7 +202,7 @@ def _apply_releases(
     """
     ledger = context.ledger
     released = {path for path in forged if ledger.journal.forged.get(path)}
-    released -= {path for path, why in forged.items() if why == NO_SEAL}
+    released -= {path for path, why in forged.items() if why == HEADER_UNAVAILABLE}
     with ledger.transaction():
         for path in released:
             synced, state = ledger.synced_state(path), remote_states[path]
