@@ -19,7 +19,7 @@ from aeorsync.client.private.store import (
     RECORD_CACHE_S,
     SMALL_VERSION_SIZE,
     EncryptedStore,
-    Sealed,
+    StoredVersion,
     VersionSelector,
     entry_of,
     map_concurrently,
@@ -120,7 +120,7 @@ class PrivateReadCalls(BaseClient):
 
     async def _follow_symlinks(
         self, path: TreePath, state: VersionSelector, *, with_content: bool = False
-    ) -> Sealed:
+    ) -> StoredVersion:
         current = path
         for _ in range(MAX_LINK_HOPS + 1):
             look_up = self.store.look

@@ -74,7 +74,7 @@ class VersionSelector(NamedTuple):
 NOW: Final = VersionSelector()
 
 
-class Sealed(NamedTuple):
+class StoredVersion(NamedTuple):
     """A version as described by its header, and the location of its pieces."""
 
     entry: Entry
@@ -83,7 +83,7 @@ class Sealed(NamedTuple):
     pieces_hash: bytes = b""  # `Seal.pieces`
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
 
-    def require_authentic(self) -> "Sealed":
+    def require_authentic(self) -> "StoredVersion":
         """Return this version, or raise an exception if it failed authentication."""
         if isinstance(self.entry, ForgedEntry):
             raise authentication_error(self.entry.path, self.entry.flaw)
@@ -137,7 +137,7 @@ class EncryptedStore:
 
     async def look(
         self, path: str, state: VersionSelector = NOW, max_size: int = _HEADER_READ_SIZE
-    ) -> Sealed:
+    ) -> StoredVersion:
         """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""
         try:
             with self.server.plaintext_errors():
@@ -152,12 +152,12 @@ class EncryptedStore:
 
     async def open(
         self, path: str, node_entry: Entry, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
-    ) -> Sealed:
+    ) -> StoredVersion:
         """Return the authenticated form of an entry on the node."""
         if node_entry.kind == "directory":
-            return Sealed(_named(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
+            return StoredVersion(_named(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
         if node_entry.kind == "symlink":  # our symlinks are stored as files
-            return Sealed(_forged(node_entry, path, "it was written without the key"), state)
+            return StoredVersion(_forged(node_entry, path, "it was written without the key"), state)
         found = await self.read_header(
             path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
         )
@@ -176,7 +176,7 @@ class EncryptedStore:
 
     async def read_header(
         self, path: str, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
-    ) -> Sealed:
+    ) -> StoredVersion:
         """Read and verify the header of a version that is a file on the node."""
         hidden = self._encrypted_path(path, state)
         with self.server.plaintext_errors():
@@ -189,7 +189,7 @@ class EncryptedStore:
             inner = path[len(self.root) + 1 :]
             seal = seals.open_seal(self.key, b"".join(first), inner, None)
         except ForgedError as error:
-            return Sealed(_forged(node_entry, path, error.message), state)
+            return StoredVersion(_forged(node_entry, path, error.message), state)
         is_file = seal.kind == "file"
         entry = _named(
             node_entry,
@@ -205,9 +205,9 @@ class EncryptedStore:
             target=None if is_file else seal.target,
             mode=f"{seal.mode & 0o777:03o}" if is_file else None,
         )
-        return Sealed(entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None)
+        return StoredVersion(entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None)
 
-    async def verified_pieces(self, sealed: Sealed) -> EncryptedPieces:
+    async def verified_pieces(self, sealed: StoredVersion) -> EncryptedPieces:
         """Return the pieces of a file after verifying their IDs against its header.
 
         Raises:
@@ -258,7 +258,7 @@ class EncryptedStore:
                 await self.node.rest(backoff)
         return await vault.read_chunks(self.node, ids)
 
-    async def _pieces_by_rereading(self, sealed: Sealed) -> EncryptedPieces:
+    async def _pieces_by_rereading(self, sealed: StoredVersion) -> EncryptedPieces:
         reading = partial(self.node.open, sealed.hidden, **sealed.state._asdict())
         splitter, ids, sizes = PieceSplitter(), [], []
         with self.server.plaintext_errors():
