@@ -31,7 +31,7 @@ from aeorsync.client.past import merge_versions
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import PIECES_PER_FETCH
 from aeorsync.client.private.store import (
-    NOW,
+    CURRENT_STATE,
     SMALL_VERSION_SIZE,
     ForgedEntry,
     VersionSelector,
@@ -174,7 +174,7 @@ class PrivateHistoryCalls(PrivateWrites):
         async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
             return (
-                (_folder_entry(one.path), NOW) if is_folder else await self._last_deleted(one.path)
+                (_folder_entry(one.path), CURRENT_STATE) if is_folder else await self._last_deleted(one.path)
             )
 
         found = dict(
@@ -233,7 +233,7 @@ class PrivateHistoryCalls(PrivateWrites):
         top = (await self.store.look(full_path, state)).entry
         then = await self._subtree(top, state) if version is None else {full_path: top}
         current = await self._stat_or_none(full_path)
-        now = {} if current is None else await self._subtree(current, NOW)
+        now = {} if current is None else await self._subtree(current, CURRENT_STATE)
         if version is not None and current is not None and current.is_folder != top.is_folder:
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
         wanted: _RestoreTargets = {
@@ -269,7 +269,7 @@ class PrivateHistoryCalls(PrivateWrites):
         reply = await self._differences_since(path, at, check_content=check)
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
-        now = {} if current is None or not reported else await self._subtree(current, NOW)
+        now = {} if current is None or not reported else await self._subtree(current, CURRENT_STATE)
         is_new = (
             reported and not unknown and path != self.root and _was_created_later(reported, now)
         )
@@ -319,7 +319,7 @@ class PrivateHistoryCalls(PrivateWrites):
     async def _past_versions(self, change: MomentChange) -> list[_PastVersion]:
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
         if change.kind == "directory":
-            return [(_folder_entry(change.path), NOW)]
+            return [(_folder_entry(change.path), CURRENT_STATE)]
         versions: list[_PastVersion] = []
         for version in (change.version, *change.others) if change.version else ():
             found = await self._version_entry(change.was_at or change.path, version)
@@ -352,7 +352,7 @@ class PrivateHistoryCalls(PrivateWrites):
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
             top = await self._stat_or_none(origin)
-            candidate, current = origin, {} if top is None else await self._subtree(top, NOW)
+            candidate, current = origin, {} if top is None else await self._subtree(top, CURRENT_STATE)
             reply = await self._differences_since(candidate, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _was_created_later(reported, current):

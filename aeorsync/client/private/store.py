@@ -71,14 +71,14 @@ class VersionSelector(NamedTuple):
     fork: str | None = None
 
 
-NOW: Final = VersionSelector()
+CURRENT_STATE: Final = VersionSelector()
 
 
 class StoredVersion(NamedTuple):
     """A version as described by its header, and the location of its pieces."""
 
     entry: Entry
-    state: VersionSelector = NOW
+    state: VersionSelector = CURRENT_STATE
     hidden: str = ""
     pieces_hash: bytes = b""  # `Seal.pieces`
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
@@ -106,12 +106,12 @@ class EncryptedStore:
         """Return a server whose change feed covers only one subfolder."""
         return PrivateServer(self.node, self.root, self.key, part=folder)
 
-    async def require_key(self, state: VersionSelector = NOW) -> None:
+    async def require_key(self, state: VersionSelector = CURRENT_STATE) -> None:
         """Raise `OtherFolderError` unless the folder uses our key in the given state."""
         try:
             data = await self.node.read(self.kdf, **state._asdict())
         except NotFoundError:
-            if state != NOW:
+            if state != CURRENT_STATE:
                 raise
             data = None
         self.require_kdf(data)
@@ -136,7 +136,7 @@ class EncryptedStore:
         return replace(listed, version=str(Marked(strip_mark(listed.version), {}, flaw=REPLAYED)))
 
     async def look(
-        self, path: str, state: VersionSelector = NOW, max_size: int = _HEADER_READ_SIZE
+        self, path: str, state: VersionSelector = CURRENT_STATE, max_size: int = _HEADER_READ_SIZE
     ) -> StoredVersion:
         """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""
         try:
@@ -161,7 +161,7 @@ class EncryptedStore:
         found = await self.read_header(
             path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
         )
-        if state != NOW:
+        if state != CURRENT_STATE:
             return found
         await self.server.notes.read(unless_within_s=RECORD_CACHE_S)
         history = Marked.parse(found.entry.etag or "").history
@@ -215,7 +215,7 @@ class EncryptedStore:
             PreconditionError: The file changed after it was looked up.
         """
         path = sealed.require_authentic().entry.path
-        if sealed.stored_bytes is None and sealed.state == NOW:
+        if sealed.stored_bytes is None and sealed.state == CURRENT_STATE:
             listed = (await self.server.look_up([path])).get(path)
             if not isinstance(listed, FileAdded) or strip_mark(listed.etag) != strip_mark(
                 sealed.entry.etag
