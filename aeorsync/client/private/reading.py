@@ -21,7 +21,7 @@ from aeorsync.client.private.store import (
     EncryptedStore,
     StoredVersion,
     VersionSelector,
-    entry_of,
+    entry_from_listing,
     map_concurrently,
 )
 from aeorsync.core import paths
@@ -262,7 +262,7 @@ class PrivateReadCalls(BaseClient):
         async def decrypt_entry(path: str) -> Entry | None:
             one = listed.get(path)
             if one is not None and not isinstance(one, FolderAdded):
-                return entry_of(self.store.mark_if_replayed(one), remote[path])
+                return entry_from_listing(self.store.mark_if_replayed(one), remote[path])
             with suppress(NotFoundError):
                 return (await self.store.open(path, remote[path], state)).entry
             return None

@@ -171,7 +171,7 @@ class EncryptedStore:
             if isinstance(listed, FileAdded | LinkAdded) and (
                 listed.losers or self.is_replayed(path, listed)
             ):
-                return found._replace(entry=entry_of(self.mark_if_replayed(listed), found.entry))
+                return found._replace(entry=entry_from_listing(self.mark_if_replayed(listed), found.entry))
         return found
 
     async def read_header(
@@ -310,7 +310,7 @@ def require_authentic(path: str, version: Loser) -> Loser:
     return version
 
 
-def entry_of(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entry:
+def entry_from_listing(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entry:
     """Convert an entry from `PrivateServer`, taking the node's timestamps from ``node_entry``."""
     if flaw := Marked.parse(listed.version or "").flaw:
         return replace(_forged(node_entry, listed.path, flaw), etag=listed.etag)
