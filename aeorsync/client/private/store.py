@@ -155,7 +155,7 @@ class EncryptedStore:
     ) -> StoredVersion:
         """Return the authenticated form of an entry on the node."""
         if node_entry.kind == "directory":
-            return StoredVersion(_named(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
+            return StoredVersion(_with_plaintext_path(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
         if node_entry.kind == "symlink":  # our symlinks are stored as files
             return StoredVersion(_forged(node_entry, path, "it was written without the key"), state)
         found = await self.read_header(
@@ -191,7 +191,7 @@ class EncryptedStore:
         except ForgedError as error:
             return StoredVersion(_forged(node_entry, path, error.message), state)
         is_file = seal.kind == "file"
-        entry = _named(
+        entry = _with_plaintext_path(
             node_entry,
             path,
             entry_type=FILE if is_file else SYMLINK,
@@ -338,7 +338,7 @@ def entry_from_listing(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entr
     )
 
 
-def _named(node_entry: Entry, path: str, **fields: object) -> Entry:
+def _with_plaintext_path(node_entry: Entry, path: str, **fields: object) -> Entry:
     return replace(node_entry, path=path, name=path.rpartition("/")[2], hash="", **fields)
 
 
