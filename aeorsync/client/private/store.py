@@ -157,7 +157,7 @@ class EncryptedStore:
         if node_entry.kind == "directory":
             return StoredVersion(_with_plaintext_path(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
         if node_entry.kind == "symlink":  # our symlinks are stored as files
-            return StoredVersion(_forged(node_entry, path, "it was written without the key"), state)
+            return StoredVersion(_forged_entry(node_entry, path, "it was written without the key"), state)
         found = await self.read_header(
             path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
         )
@@ -189,7 +189,7 @@ class EncryptedStore:
             inner = path[len(self.root) + 1 :]
             seal = seals.open_seal(self.key, b"".join(first), inner, None)
         except ForgedError as error:
-            return StoredVersion(_forged(node_entry, path, error.message), state)
+            return StoredVersion(_forged_entry(node_entry, path, error.message), state)
         is_file = seal.kind == "file"
         entry = _with_plaintext_path(
             node_entry,
@@ -313,7 +313,7 @@ def require_authentic(path: str, version: Loser) -> Loser:
 def entry_from_listing(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entry:
     """Convert an entry from `PrivateServer`, taking the node's timestamps from ``node_entry``."""
     if flaw := Marked.parse(listed.version or "").flaw:
-        return replace(_forged(node_entry, listed.path, flaw), etag=listed.etag)
+        return replace(_forged_entry(node_entry, listed.path, flaw), etag=listed.etag)
     entry = Entry(
         path=listed.path,
         name=listed.path.rpartition("/")[2],
@@ -342,7 +342,7 @@ def _with_plaintext_path(node_entry: Entry, path: str, **fields: object) -> Entr
     return replace(node_entry, path=path, name=path.rpartition("/")[2], hash="", **fields)
 
 
-def _forged(node_entry: Entry, path: str, flaw: str) -> ForgedEntry:
+def _forged_entry(node_entry: Entry, path: str, flaw: str) -> ForgedEntry:
     kept = {name: getattr(node_entry, name) for name in ("created_at", "updated_at", "conflict")}
     return ForgedEntry(
         path=path,
