@@ -204,7 +204,7 @@ async def _create_passphrases(
     node = aside.node
     _, before = await vault.read_keys(node, aside.root)
     _, now = await vault.read_keys(node, root)
-    labels = {vault.RECOVERY, *(one.label(aside.key) for one in before)} - {own, ""}
+    labels = {vault.RECOVERY_LABEL, *(one.label(aside.key) for one in before)} - {own, ""}
     made = {label: vault.generate_passphrase() for label in sorted(labels)}
     for label, passphrase in made.items():
         earlier = [one for one in now if one.label(key) == label]

@@ -49,8 +49,8 @@ from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.sync import Changes, FileAdded, LinkAdded, Loser
 
 FIRST_LABEL: Final = "first"
-RECOVERY: Final = "recovery"
-"""`FIRST_LABEL` and `RECOVERY` are the labels of a new folder's key slots."""
+RECOVERY_LABEL: Final = "recovery"
+"""`FIRST_LABEL` and `RECOVERY_LABEL` are the labels of a new folder's key slots."""
 NOT_UTF8: Final = (
     "the passphrase is not valid UTF-8; it may be encoded as Latin-1. Nothing was changed. Switch"
     " the terminal, script or variable to UTF-8, and try again"
@@ -89,7 +89,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
         f"{store_path(root)}/{layout.IGNORE_FILE}": _IGNORE_ALL,
         f"{store_path(root)}/{layout.KDF}": (msgspec.json.encode(kdf), _JSON),
         **await _slot_file(root, key, kdf, passphrase, FIRST_LABEL),
-        **await _slot_file(root, key, kdf, recovery, RECOVERY),
+        **await _slot_file(root, key, kdf, recovery, RECOVERY_LABEL),
     }
     try:
         await _write(calls, files)
@@ -173,7 +173,7 @@ def open_slots(
 
 def owner(label: str) -> str:
     """Return the label of a slot's owner. The recovery slot counts as the first slot."""
-    return FIRST_LABEL if label in {RECOVERY, ""} else label
+    return FIRST_LABEL if label in {RECOVERY_LABEL, ""} else label
 
 
 async def read_kdf(calls: DownloadCalls, root: str) -> Kdf:
