@@ -67,8 +67,8 @@ def _prompt_hidden(prompt: str) -> str:
     try:
         return str(typer.prompt(prompt, hide_input=True, default="", show_default=False, err=True))
     except UnicodeDecodeError as error:
-        from aeorsync.client.private.vault import NOT_UTF8  # noqa: PLC0415  # loads the ciphers
+        from aeorsync.client.private.vault import NOT_UTF8_MESSAGE  # noqa: PLC0415  # loads the ciphers
 
-        raise StartupError(NOT_UTF8, Exit.USAGE) from error
+        raise StartupError(NOT_UTF8_MESSAGE, Exit.USAGE) from error
     except typer.Abort as error:
         raise StartupError("interrupted", Exit.INTERRUPTED) from error

@@ -51,7 +51,7 @@ from aeorsync.wire.sync import Changes, FileAdded, LinkAdded, Loser
 FIRST_LABEL: Final = "first"
 RECOVERY_LABEL: Final = "recovery"
 """`FIRST_LABEL` and `RECOVERY_LABEL` are the labels of a new folder's key slots."""
-NOT_UTF8: Final = (
+NOT_UTF8_MESSAGE: Final = (
     "the passphrase is not valid UTF-8; it may be encoded as Latin-1. Nothing was changed. Switch"
     " the terminal, script or variable to UTF-8, and try again"
 )
@@ -145,7 +145,7 @@ def open_with_passphrase(
     except PassphraseError as error:
         if _is_utf8(passphrase):
             raise
-        raise PassphraseError(f"{root} was not opened: {NOT_UTF8}") from error
+        raise PassphraseError(f"{root} was not opened: {NOT_UTF8_MESSAGE}") from error
 
 
 def _is_utf8(passphrase: str) -> bool:
@@ -281,7 +281,7 @@ async def _slot_file(
     root: str, key: FolderKey, kdf: Kdf, passphrase: str, label: str
 ) -> dict[str, tuple[bytes, str]]:
     if not _is_utf8(passphrase):  # it would not work on other machines
-        raise BadRequestError(NOT_UTF8)
+        raise BadRequestError(NOT_UTF8_MESSAGE)
     stretched = await bridge.run(kdf.stretch, passphrase)
     slot = Slot.make(key, stretched, label, randomness.token_bytes(NONCE_SIZE))
     path = f"{store_path(root)}/{layout.KEYS}/{randomness.token_hex(8)}.json"
