@@ -121,7 +121,7 @@ def change_passphrase(where: ServerPath, name: str | None, *, as_json: bool) -> 
             where.node, lambda client: vault.unlock(client, where.path, old)
         )
         where.secrets.key = key.secret
-        name = vault.owner(member.label(key))
+        name = vault.owner_label(member.label(key))
     else:
         _run_on_store(where, lambda store: _members(store, name))
     new = ask_new_passphrase(where.path)

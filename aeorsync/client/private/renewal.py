@@ -95,7 +95,7 @@ async def unlock_for_renewal(node: BaseClient, root: str, passphrase: str) -> Un
             f"this API key or its user has rules that may hide part of {root}, and that part "
             "would be lost. Nothing was changed. Use an API key without rules"
         )
-    return UnlockedFolder(root, key, vault.owner(slot.label(key)))
+    return UnlockedFolder(root, key, vault.owner_label(slot.label(key)))
 
 
 async def renew_key(

@@ -171,7 +171,7 @@ def open_slots(
     raise PassphraseError(f"this passphrase does not open {root}; nothing was changed")
 
 
-def owner(label: str) -> str:
+def owner_label(label: str) -> str:
     """Return the label of a slot's owner. The recovery slot counts as the first slot."""
     return FIRST_LABEL if label in {RECOVERY_LABEL, ""} else label
 
