@@ -92,7 +92,7 @@ async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKe
         **await _slot_file(root, key, kdf, recovery, RECOVERY_LABEL),
     }
     try:
-        await _write(calls, files)
+        await _commit_files(calls, files)
     except PreconditionError as error:
         raise _exists_error(root) from error
     return key, recovery
@@ -223,12 +223,12 @@ async def add_slot(
     """Add a passphrase to a folder, and remove the ``replaces`` slots in the same commit."""
     kdf, _ = await read_keys(calls, root)
     require_key(root, kdf, key)
-    await _write(calls, await _slot_file(root, key, kdf, passphrase, label), replaces)
+    await _commit_files(calls, await _slot_file(root, key, kdf, passphrase, label), replaces)
 
 
 async def remove_slots(calls: SyncCalls, slots: Sequence[StoredSlot]) -> None:
     """Delete key slots. Like all deleted files, they remain in the history until purged."""
-    await _write(calls, {}, slots)
+    await _commit_files(calls, {}, slots)
 
 
 def require_key(root: str, kdf: Kdf, key: FolderKey) -> None:
@@ -261,13 +261,13 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
     if not any(one.path == ignore_file for one in entries):
         # Another device may write it first, and a restricted API key may have no access to it.
         with suppress(PreconditionError, DeniedError, NotFoundError):
-            await _write(calls, {ignore_file: _IGNORE_ALL})
+            await _commit_files(calls, {ignore_file: _IGNORE_ALL})
     at_root = next((one for one in entries if one.path == root), None)
     if isinstance(at_root, FileAdded) and layout.is_marker_type(at_root.content_type):
         return ""
     base = "" if at_root is None else at_root.etag or ""
     with suppress(PreconditionError):  # another device wrote it first
-        await _write(calls, {root: (layout.MARKER_CONTENT, layout.MARKER_TYPE)}, base=base)
+        await _commit_files(calls, {root: (layout.MARKER_CONTENT, layout.MARKER_TYPE)}, base=base)
     if at_root is None:
         return f"the marker file {root} was deleted and has been restored"
     return (
@@ -288,7 +288,7 @@ async def _slot_file(
     return {path: (msgspec.json.encode(slot), _JSON)}
 
 
-async def _write(
+async def _commit_files(
     calls: SyncCalls,
     files: Mapping[str, tuple[bytes, str]],
     deleted: Sequence[StoredSlot] = (),
