@@ -81,7 +81,7 @@ class Diary:
         (file,) = self.call(
             lambda client: vault.list_files(client, [path_to_literal_glob(self.hidden(path))])
         )
-        return vault.ids_of(file)
+        return vault.chunk_ids_of(file)
 
     def put(self, path: str, ids: list[bytes], *more: bytes) -> None:
         """Make a file of chunks that the node has, and of some bytes."""

@@ -39,7 +39,7 @@ from aeorsync.client.private.deleted import PrivateTrashLookup
 from aeorsync.client.private.deletion_records import DeletionRecords
 from aeorsync.client.private.rewriting import pick_version, rewrite_commit, winning_version
 from aeorsync.client.private.rewriting import rewrite_change as written_again  # noqa: F401  # released
-from aeorsync.client.private.vault import as_chunk, ids_of
+from aeorsync.client.private.vault import as_chunk, chunk_ids_of
 from aeorsync.core import modes
 from aeorsync.core.globs import MAX_GLOB
 from aeorsync.core.hashing import content_hash, parse_hash, parse_ids
@@ -280,7 +280,7 @@ class PrivateServer:
         versions: list[FileAdded | Loser] = [*files]
         versions += [loser for file in files for loser in file.losers]
         versions += [loser for folder in folders for loser in folder.losers]
-        first = (ids[0] for one in versions if (ids := ids_of(one)))
+        first = (ids[0] for one in versions if (ids := chunk_ids_of(one)))
         headers = await vault.read_chunks(self._calls, first)
         # Our symlinks are stored as files, so a real symlink on the node has no header.
         files += [_link_as_empty_file(link) for link in links]
@@ -309,7 +309,7 @@ class PrivateServer:
     def _decrypt_version(
         self, path: str, version: FileAdded | Loser, headers: Mapping[bytes, bytes]
     ) -> _DecryptedVersion:
-        ids, inner = ids_of(version), self._relative_path(path)
+        ids, inner = chunk_ids_of(version), self._relative_path(path)
         flaw = HEADER_UNAVAILABLE if ids else "it was written without the key"
         if ids and ids[0] in headers:
             try:

@@ -327,7 +327,7 @@ async def list_changes(calls: SyncCalls, globs: Iterable[str]) -> Changes:
     return found
 
 
-def ids_of(version: FileAdded | Loser) -> list[bytes]:
+def chunk_ids_of(version: FileAdded | Loser) -> list[bytes]:
     """Return the chunk IDs of a version, in file order."""
     return parse_ids(version.chunk_ids) or list(map(parse_hash, version.chunk_hashes))
 
@@ -359,7 +359,7 @@ async def read_small(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, 
     Raises:
         UnavailableError: The node cannot provide one of the files right now.
     """
-    names = {file.path: ids[0] for file in files if len(ids := ids_of(file)) == 1}
+    names = {file.path: ids[0] for file in files if len(ids := chunk_ids_of(file)) == 1}
     chunks = await read_chunks(calls, names.values())
     for path, name in names.items():
         if name not in chunks:

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync import Client, CommitFile, CommitRequest, PrivateFolder
-from aeorsync.client.private.vault import ids_of
+from aeorsync.client.private.vault import chunk_ids_of
 from aeorsync.core.paths import path_to_literal_glob
 from tests.support.stretching import quick_stretch
 
@@ -22,7 +22,7 @@ def hidden(diary, path):
 
 def chunks_of(client, diary, path):
     (file,) = client.diff(None, [path_to_literal_glob(hidden(diary, path))]).changes.files_added
-    return ids_of(file)
+    return chunk_ids_of(file)
 
 
 def plant(client, diary, path, ids):
