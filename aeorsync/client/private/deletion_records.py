@@ -71,7 +71,7 @@ class DeletionRecords:
             if SystemClock().monotonic() < self._read_at + unless_within_s:
                 return
             files, cursor, is_full = await self._fetch_changed_files()
-            data = await vault.read_small(self._calls, filter(None, files.values()))
+            data = await vault.read_small_files(self._calls, filter(None, files.values()))
             if is_full or self._kdf in files:
                 found = vault.parse_kdf(self._root, data.get(self._kdf))
                 vault.require_key(self._root, found, self._key)

@@ -189,7 +189,7 @@ async def read_keys(calls: SyncCalls, root: str) -> tuple[Kdf, list[StoredSlot]]
     files = await list_files(
         calls, [path_to_literal_glob(f"{store_path(root)}/{layout.KEYS}") + "/*"]
     )
-    data = await read_small(calls, files)
+    data = await read_small_files(calls, files)
     kdf = parse_kdf(root, data.pop(f"{store_path(root)}/{layout.KDF}", None))
     slots = []
     for file in files:
@@ -353,7 +353,7 @@ async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, byt
     return found
 
 
-async def read_small(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, bytes]:
+async def read_small_files(calls: SyncCalls, files: Iterable[FileAdded]) -> dict[str, bytes]:
     """Return the content of the single-chunk files, by path.
 
     Raises:
