@@ -103,4 +103,4 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
         """
         from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
 
-        return (await vault.create(self, parse(path), passphrase))[1]
+        return (await vault.create_folder(self, parse(path), passphrase))[1]

@@ -93,7 +93,7 @@ async def _key(
                 "is nothing"
             )
             raise StartupError(f"{text} to compare with yet", Exit.USAGE)
-        key, recovery = await vault.create(client, path, await bridge.run(ask, path))
+        key, recovery = await vault.create_folder(client, path, await bridge.run(ask, path))
     except ConflictError as error:
         raise StartupError(error.message, Exit.USAGE) from error
     with screen.paused():

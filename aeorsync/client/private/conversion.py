@@ -97,7 +97,7 @@ class Conversion:
         if await roots.has_key_files(self._root):
             return (await vault.unlock(self._node, self._root, passphrase))[0], None
         if not await roots.has_key_files(self._staging):
-            return await vault.create(self._node, self._staging, passphrase)
+            return await vault.create_folder(self._node, self._staging, passphrase)
         try:
             return (await vault.unlock(self._node, self._staging, passphrase))[0], None
         except PassphraseError as error:

@@ -165,7 +165,7 @@ async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> Asy
         async for one in node.list(parent or "/", glob=glob):
             await node.delete(one.path, recursive=True)
     sibling = f"{root}{_NEW_STORE_INFIX}{randomness.token_hex(4)}"
-    key, _ = await vault.create(node, sibling, passphrase)
+    key, _ = await vault.create_folder(node, sibling, passphrase)
     await node.delete(sibling)  # its marker file
     return AsyncPrivateFolder(node, sibling, key)
 

@@ -73,7 +73,7 @@ class StoredSlot(NamedTuple):
         return ""
 
 
-async def create(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, str]:
+async def create_folder(calls: SyncCalls, root: str, passphrase: str) -> tuple[FolderKey, str]:
     """Create an empty private folder atomically, and return its key and recovery passphrase.
 
     Raises:
