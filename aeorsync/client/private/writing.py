@@ -86,7 +86,7 @@ class PrivateWrites(PrivateReadCalls):
     ) -> list[CommitReply]:
         """Apply changes in as few commits as possible. Each commit applies deletions first."""
         replies = []
-        for batch in _batches(steps):
+        for batch in _group_into_commits(steps):
             request = CommitRequest(
                 deletes=[one for one in batch if isinstance(one, CommitDelete)],
                 folders=[one for one in batch if isinstance(one, CommitFolder)],
@@ -357,7 +357,7 @@ def _is_about_a_path(error: AeorError) -> bool:
     return isinstance(error, NotFoundError | ConflictError | BadRequestError)
 
 
-def _batches(steps: Iterable[Step]) -> Iterator[list[Change]]:
+def _group_into_commits(steps: Iterable[Step]) -> Iterator[list[Change]]:
     batch: list[Change] = []
     pieces = 0
     for step in steps:
