@@ -285,7 +285,7 @@ class PrivateWrites(PrivateReadCalls):
                 copy_steps = await self._plan_copies(entries, full_path, destination, existing)
                 await self.apply(copy_steps.values(), consistency=consistency)
             except AeorError as error:
-                if exact or error.retry or not _is_about_a_path(error):
+                if exact or error.retry or not _is_path_error(error):
                     raise
                 done.errors.append(f"{full_path}: {error.message}")
             else:
@@ -353,7 +353,7 @@ def deepest_first(unsorted: Iterable[str]) -> list[str]:
     return sorted(unsorted, key=lambda path: path.split("/"), reverse=True)
 
 
-def _is_about_a_path(error: AeorError) -> bool:
+def _is_path_error(error: AeorError) -> bool:
     return isinstance(error, NotFoundError | ConflictError | BadRequestError)
 
 
