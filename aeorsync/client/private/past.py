@@ -38,7 +38,7 @@ from aeorsync.client.private.store import (
     map_concurrently,
 )
 from aeorsync.client.private.vault import as_chunk
-from aeorsync.client.private.writing import Change, ListedEntry, PrivateWrites, Step, deepest_first
+from aeorsync.client.private.writing import Change, ListedEntry, PrivateWrites, AtomicStep, deepest_first
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.core.undeleting import PAUSE_MS  # noqa: F401  # released under this path
@@ -433,14 +433,14 @@ class PrivateHistoryCalls(PrivateWrites):
                     (path, then, "" if current is None or is_other else current.etag or "")
                 )
 
-        async def write(path: str, then: _PastVersion, base: str) -> Step:
+        async def write(path: str, then: _PastVersion, base: str) -> AtomicStep:
             # A version without a base replaces nothing, and the version written last wins.
             losers = reversed((others or {}).get(path, ()))
             versions = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
             return [*versions, await self._prepare_rewrite(path, *then, base)]
 
         written = await map_concurrently(lambda one: write(*one), reversed(writes))
-        steps: list[Step] = [
+        steps: list[AtomicStep] = [
             *([one] for one in deletes),
             *(one for one in written if len(one) == 1),
         ]

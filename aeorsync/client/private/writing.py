@@ -40,7 +40,7 @@ from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded
 
 ListedEntry: TypeAlias = FileAdded | LinkAdded | FolderAdded
 Change: TypeAlias = CommitDelete | CommitFolder | CommitFile | CommitLink
-Step: TypeAlias = Sequence[Change]
+AtomicStep: TypeAlias = Sequence[Change]
 """Changes that are made in the same commit."""
 
 MAX_CHANGES: Final = 4000
@@ -79,7 +79,7 @@ class PrivateWrites(PrivateReadCalls):
 
     async def apply(
         self,
-        steps: Iterable[Step],
+        steps: Iterable[AtomicStep],
         on_conflict: OnConflict = "refuse",
         consistency: Consistency | None = None,
         chunks: Sequence[Chunk] = (),
@@ -247,7 +247,7 @@ class PrivateWrites(PrivateReadCalls):
             entries, full_path, destination, await self._check_destination(destination, replace=replace)
         )
         folders = [one for one in deepest_first(entries) if isinstance(entries[one], FolderAdded)]
-        steps: list[Step] = [
+        steps: list[AtomicStep] = [
             step if isinstance(entries[old], FolderAdded) else [*step, delete_change(entries[old])]
             for old, step in copy_steps.items()
         ]
@@ -319,9 +319,9 @@ class PrivateWrites(PrivateReadCalls):
         path: str,
         destination: str,
         existing: dict[str, ListedEntry],
-    ) -> dict[str, Step]:
+    ) -> dict[str, AtomicStep]:
         """Return the changes that write each entry at its new path, keyed by its old path."""
-        steps: dict[str, Step] = {}
+        steps: dict[str, AtomicStep] = {}
         for old in reversed(deepest_first(entries)):
             one, new = entries[old], destination + old[len(path) :]
             self._server.hide(paths.parse(new))  # raises early if the path is too long
@@ -357,7 +357,7 @@ def _is_path_error(error: AeorError) -> bool:
     return isinstance(error, NotFoundError | ConflictError | BadRequestError)
 
 
-def _group_into_commits(steps: Iterable[Step]) -> Iterator[list[Change]]:
+def _group_into_commits(steps: Iterable[AtomicStep]) -> Iterator[list[Change]]:
     batch: list[Change] = []
     pieces = 0
     for step in steps:
