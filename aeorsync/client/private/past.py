@@ -38,7 +38,13 @@ from aeorsync.client.private.store import (
     map_concurrently,
 )
 from aeorsync.client.private.vault import as_chunk
-from aeorsync.client.private.writing import Change, ListedEntry, PrivateWrites, AtomicStep, deepest_first
+from aeorsync.client.private.writing import (
+    AtomicStep,
+    Change,
+    ListedEntry,
+    PrivateWriteCalls,
+    deepest_first,
+)
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.core.undeleting import PAUSE_MS  # noqa: F401  # released under this path
@@ -62,7 +68,7 @@ _RestoreTargets = Mapping[str, _PastVersion | None]
 """The desired version at each path, or None to delete the path."""
 
 
-class PrivateHistoryCalls(PrivateWrites):
+class PrivateHistoryCalls(PrivateWriteCalls):
     """History, trash and restore calls for a private folder."""
 
     async def history(
@@ -174,7 +180,9 @@ class PrivateHistoryCalls(PrivateWrites):
         async def last(one: Trashed) -> tuple[Entry, VersionSelector] | None:
             is_folder = one.entry_type == DIRECTORY
             return (
-                (_folder_entry(one.path), CURRENT_STATE) if is_folder else await self._last_deleted(one.path)
+                (_folder_entry(one.path), CURRENT_STATE)
+                if is_folder
+                else await self._last_deleted(one.path)
             )
 
         found = dict(
@@ -269,7 +277,9 @@ class PrivateHistoryCalls(PrivateWrites):
         reply = await self._differences_since(path, at, check_content=check)
         reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
-        now = {} if current is None or not reported else await self._subtree(current, CURRENT_STATE)
+        now = (
+            {} if current is None or not reported else await self._subtree(current, CURRENT_STATE)
+        )
         is_new = (
             reported and not unknown and path != self.root and _was_created_later(reported, now)
         )
@@ -352,7 +362,10 @@ class PrivateHistoryCalls(PrivateWrites):
             if origin is None or not origin.startswith(f"{self.root}/"):
                 return None
             top = await self._stat_or_none(origin)
-            candidate, current = origin, {} if top is None else await self._subtree(top, CURRENT_STATE)
+            candidate, current = (
+                origin,
+                {} if top is None else await self._subtree(top, CURRENT_STATE),
+            )
             reply = await self._differences_since(candidate, at, check_content=check_content)
             reported, unknown = reply.changes, reply.unknown
             if unknown or not _was_created_later(reported, current):

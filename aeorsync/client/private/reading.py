@@ -228,7 +228,10 @@ class PrivateReadCalls(BaseClient):
         pending, has_foreign_entries = [self._server.hide(folder.path)], False
 
         async def read(encrypted_path: str) -> list[Entry]:
-            with suppress(NotFoundError), self._server.plaintext_errors():  # it was deleted meanwhile
+            with (
+                suppress(NotFoundError),
+                self._server.plaintext_errors(),
+            ):  # it was deleted meanwhile
                 entries = self._node.list(
                     encrypted_path, after="", snapshot=state.snapshot, fork=state.fork
                 )

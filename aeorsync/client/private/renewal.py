@@ -185,7 +185,9 @@ async def _swap_stores(
         existing = await vault.list_changes(node, [f"{paths.path_to_literal_glob(store)}/**"])
         # Delete the deletion records. Their files are kept, so nothing is lost. Files written just
         # now are handled in the next attempt.
-        records = [one for one in existing.files_added if old.server.decrypt_path(one.path) is None]
+        records = [
+            one for one in existing.files_added if old.server.decrypt_path(one.path) is None
+        ]
         folders = deepest_first({store, *(one.path for one in existing.directories_added)})
         deletion = [CommitDelete(path=one.path, base=one.etag) for one in records]
         deletion += [CommitDelete(path=one, folder=True) for one in folders]
@@ -235,7 +237,9 @@ class _Copier:
         """Make the target match the source, without sending already copied files again."""
         await source.require_key()
         await source.server.notes.read()
-        now = {path: source.mark_if_replayed(one) for path, one in (await _list_all(source)).items()}
+        now = {
+            path: source.mark_if_replayed(one) for path, one in (await _list_all(source)).items()
+        }
         states = {path: _change_signature(one) for path, one in now.items()}
         stale = [path for path, was in self._copied.items() if states.get(path) != was]
         if stale:
@@ -256,7 +260,9 @@ class _Copier:
         late = await _list_all(source)
         await aside.server.notes.read()
         new = {
-            path: one for path, one in late.items() if not aside.is_replayed(aside.root + path, one)
+            path: one
+            for path, one in late.items()
+            if not aside.is_replayed(aside.root + path, one)
         }
         await self._copy(source, target, new)
         for path in deepest_first(late):

@@ -163,14 +163,19 @@ class PrivateServer:
 
         def decrypt_paths_in(text: str) -> str:
             hidden = rf"{re.escape(self._store)}(?:/[\w+-]+)*"
-            return re.sub(hidden, lambda one: self.decrypt_path(one[0]) or one[0], text, flags=re.ASCII)
+            return re.sub(
+                hidden, lambda one: self.decrypt_path(one[0]) or one[0], text, flags=re.ASCII
+            )
 
         try:
             yield
         except OtherFolderError:
             raise
         except AeorError as error:
-            error.message, error.told = decrypt_paths_in(error.message), decrypt_paths_in(error.told)
+            error.message, error.told = (
+                decrypt_paths_in(error.message),
+                decrypt_paths_in(error.told),
+            )
             error.args = (error.message,)
             if error.path is not None:
                 error.path = decrypt_paths_in(error.path)
@@ -244,7 +249,9 @@ class PrivateServer:
             Changes(
                 files_added=[one for one in existing.files_added if is_wanted(one.path)],
                 symlinks_added=[one for one in existing.symlinks_added if is_wanted(one.path)],
-                directories_added=[one for one in existing.directories_added if is_wanted(one.path)],
+                directories_added=[
+                    one for one in existing.directories_added if is_wanted(one.path)
+                ],
             )
         )
         entries: list[FileAdded | LinkAdded | FolderAdded] = [*found.files_added]
@@ -290,7 +297,9 @@ class PrivateServer:
             symlinks_added=[one for one in entries if isinstance(one, LinkAdded)],
             files_deleted=self._decrypt_paths([*changes.files_deleted, *changes.symlinks_deleted]),
             directories_added=[
-                replace(one, losers=[self._decrypt_loser(one.path, x, headers) for x in one.losers])
+                replace(
+                    one, losers=[self._decrypt_loser(one.path, x, headers) for x in one.losers]
+                )
                 for one in folders
             ],
             directories_deleted=self._decrypt_paths(changes.directories_deleted),
@@ -302,7 +311,9 @@ class PrivateServer:
         for one in entries:
             if (path := self.decrypt_path(one.path)) is not None:
                 found.append(replace(one, path=path))
-            elif exists and not (self._is_internal_or_outside(one.path) or one.path.endswith(NAME_CONTINUATION)):
+            elif exists and not (
+                self._is_internal_or_outside(one.path) or one.path.endswith(NAME_CONTINUATION)
+            ):
                 self._foreign_paths.add(one.path)
         return found
 
@@ -322,9 +333,14 @@ class PrivateServer:
             Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.PLAIN, ""), [], flaw
         )
 
-    def _decrypt_entry(self, file: FileAdded, headers: Mapping[bytes, bytes]) -> FileAdded | LinkAdded:
+    def _decrypt_entry(
+        self, file: FileAdded, headers: Mapping[bytes, bytes]
+    ) -> FileAdded | LinkAdded:
         decrypted = self._decrypt_version(file.path, file, headers)
-        seal, losers = decrypted.seal, [self._decrypt_loser(file.path, one, headers) for one in file.losers]
+        seal, losers = (
+            decrypted.seal,
+            [self._decrypt_loser(file.path, one, headers) for one in file.losers],
+        )
         histories = (seal.history, *(Marked.parse(one.version).history for one in losers))
         common_fields: dict[str, Any] = {
             "path": file.path,
@@ -545,7 +561,9 @@ class PrivateServer:
         # As on a node, restricted permissions persist, and the executable bit is optional.
         old_mode = base.mode or modes.PLAIN
         is_executable = bool(old_mode & 0o100) if one.executable is None else one.executable
-        restricted_bits = parse_closed(one.mode) | (0 if one.exact_mode else modes.closed_by(old_mode))
+        restricted_bits = parse_closed(one.mode) | (
+            0 if one.exact_mode else modes.closed_by(old_mode)
+        )
         mode = modes.restrict_mode(modes.RUN if is_executable else modes.PLAIN, restricted_bits)
         if not restricted_bits and (one.exact_mode or old_mode & modes.REOPENED):
             mode |= modes.REOPENED

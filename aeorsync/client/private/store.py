@@ -141,7 +141,9 @@ class EncryptedStore:
         """Return the version at a path. Versions of up to ``max_size`` bytes are read in full."""
         try:
             with self.server.plaintext_errors():
-                node_entry = await self.node.stat(self._encrypted_path(path, state), **state._asdict())
+                node_entry = await self.node.stat(
+                    self._encrypted_path(path, state), **state._asdict()
+                )
         except NotFoundError:
             await self.require_key()
             raise
@@ -151,13 +153,22 @@ class EncryptedStore:
         return self.moved_paths.get(state.version or "") or self.server.hide(path)
 
     async def open(
-        self, path: str, node_entry: Entry, state: VersionSelector, max_size: int = _HEADER_READ_SIZE
+        self,
+        path: str,
+        node_entry: Entry,
+        state: VersionSelector,
+        max_size: int = _HEADER_READ_SIZE,
     ) -> StoredVersion:
         """Return the authenticated form of an entry on the node."""
         if node_entry.kind == "directory":
-            return StoredVersion(_with_plaintext_path(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None), state)
+            return StoredVersion(
+                _with_plaintext_path(node_entry, path, mtime=node_entry.updated_at, mtime_ns=None),
+                state,
+            )
         if node_entry.kind == "symlink":  # our symlinks are stored as files
-            return StoredVersion(_forged_entry(node_entry, path, "it was written without the key"), state)
+            return StoredVersion(
+                _forged_entry(node_entry, path, "it was written without the key"), state
+            )
         found = await self.read_header(
             path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
         )
@@ -171,7 +182,9 @@ class EncryptedStore:
             if isinstance(listed, FileAdded | LinkAdded) and (
                 listed.losers or self.is_replayed(path, listed)
             ):
-                return found._replace(entry=entry_from_listing(self.mark_if_replayed(listed), found.entry))
+                return found._replace(
+                    entry=entry_from_listing(self.mark_if_replayed(listed), found.entry)
+                )
         return found
 
     async def read_header(
@@ -205,7 +218,9 @@ class EncryptedStore:
             target=None if is_file else seal.target,
             mode=f"{seal.mode & 0o777:03o}" if is_file else None,
         )
-        return StoredVersion(entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None)
+        return StoredVersion(
+            entry, state, hidden, seal.pieces, data if len(data) == node_entry.size else None
+        )
 
     async def verified_pieces(self, sealed: StoredVersion) -> EncryptedPieces:
         """Return the pieces of a file after verifying their IDs against its header.
@@ -272,7 +287,9 @@ class EncryptedStore:
 
         async def fetch(indexes: range) -> list[bytes]:
             with self.server.plaintext_errors():
-                async with reading(start=starts[indexes.start], stop=starts[indexes.stop]) as download:
+                async with reading(
+                    start=starts[indexes.start], stop=starts[indexes.stop]
+                ) as download:
                     found = PieceSplitter().feed(await download.read())
             if list(map(chunk_id, found)) != ids[indexes.start : indexes.stop]:
                 raise forged_error(sealed.entry.path, "its pieces are not those that were written")

@@ -48,7 +48,7 @@ MAX_CHANGES: Final = 4000
 _MAX_PIECES: Final = 200_000
 
 
-class PrivateWrites(PrivateReadCalls):
+class PrivateWriteCalls(PrivateReadCalls):
     """Calls that modify files and paths in a private folder."""
 
     def _require_writable(self, path: str, fork: str | None = None) -> TreePath:
@@ -57,7 +57,9 @@ class PrivateWrites(PrivateReadCalls):
             raise BadRequestError(f"{self.root} is private: it cannot be changed in a fork")
         full_path = self._require_inside(path)
         if full_path == self.root:
-            raise ConflictError(f"{full_path} is the private folder itself; specify a path inside it")
+            raise ConflictError(
+                f"{full_path} is the private folder itself; specify a path inside it"
+            )
         return full_path
 
     async def _stat_or_none(self, path: str) -> Entry | None:
@@ -188,7 +190,9 @@ class PrivateWrites(PrivateReadCalls):
             raise BadRequestError(
                 f"a symlink target must be printable text of 1 to {MAX_TARGET} bytes"
             )
-        link = CommitLink(path=full_path, target=target, base=await self._base_etag(full_path, base))
+        link = CommitLink(
+            path=full_path, target=target, base=await self._base_etag(full_path, base)
+        )
         [reply] = await self.apply([[link]], "keep", consistency)
         [done] = reply.links
         size = len(target.encode())
@@ -244,7 +248,10 @@ class PrivateWrites(PrivateReadCalls):
                     f"{one.path} is in conflict; resolve the conflict, then move it"
                 )
         copy_steps = await self._plan_copies(
-            entries, full_path, destination, await self._check_destination(destination, replace=replace)
+            entries,
+            full_path,
+            destination,
+            await self._check_destination(destination, replace=replace),
         )
         folders = [one for one in deepest_first(entries) if isinstance(entries[one], FolderAdded)]
         steps: list[AtomicStep] = [
@@ -267,7 +274,8 @@ class PrivateWrites(PrivateReadCalls):
     ) -> Copied:
         """Copy files, links and folders within the private folder."""
         sources = [
-            self._require_writable(one, fork) for one in ([paths] if isinstance(paths, str) else paths)
+            self._require_writable(one, fork)
+            for one in ([paths] if isinstance(paths, str) else paths)
         ]
         if exact and len(sources) != 1:
             raise BadRequestError("exact requires a single source path; nothing was copied")
@@ -293,7 +301,9 @@ class PrivateWrites(PrivateReadCalls):
         return done
 
     async def _subtree_or_empty(self, path: str) -> dict[str, ListedEntry]:
-        return {} if await self._stat_or_none(path) is None else await self._server.list_subtree(path)
+        return (
+            {} if await self._stat_or_none(path) is None else await self._server.list_subtree(path)
+        )
 
     async def _list_sources(self, path: TreePath, destination: str) -> dict[str, ListedEntry]:
         if paths.is_inside(TreePath(destination), path):
@@ -328,7 +338,9 @@ class PrivateWrites(PrivateReadCalls):
             replaced = existing.get(new)
             if isinstance(one, FolderAdded):
                 deletes = (
-                    [] if replaced is None or isinstance(replaced, FolderAdded) else [delete_change(replaced)]
+                    []
+                    if replaced is None or isinstance(replaced, FolderAdded)
+                    else [delete_change(replaced)]
                 )
                 steps[old] = [*deletes, CommitFolder(path=new, mode=one.mode)]
             elif isinstance(replaced, FolderAdded):

@@ -151,7 +151,9 @@ async def _recheck_with_server(
     """Request missing authentication data again, and files that lost to a directory."""
     absolute = context.scope.absolute
     paths = [
-        path for path, why in forged.items() if why == HEADER_UNAVAILABLE or is_folder(remote_states[path])
+        path
+        for path, why in forged.items()
+        if why == HEADER_UNAVAILABLE or is_folder(remote_states[path])
     ]
     there = await server.look_up(map(absolute, paths))
     for path in paths:
