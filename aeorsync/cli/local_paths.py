@@ -48,7 +48,7 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
         return None
     found = find_synced_paths(text)
     if server.url is not None or server.profile is not None:
-        found = [one for one in found if one.note.is_at(server.node.url)]
+        found = [one for one in found if one.status.is_at(server.node.url)]
     if not found:
         return None
     synced = found[0]
@@ -56,7 +56,7 @@ def resolve_local(text: str, server: ServerOptions) -> ServerPath | None:
         path = paths.parse(synced.path)
     except (BadRequestError, NotFoundError) as error:
         raise CommandError(f"{text!r}: {error.message}", Exit.USAGE) from error
-    node = server_of_synced_folder(synced.note, server)
+    node = server_of_synced_folder(synced.status, server)
     if not is_explicit:
         advice = f"For the local path, write {_explicit_relative_path(synced.local)}"
         try:
@@ -97,9 +97,9 @@ def _means_server_path(
     is_only_local = text.startswith("~") or ".." in names
     if is_only_local or target.is_unconfigured() or (is_same_path and server.node == node):
         return False
-    if not text.startswith("/") and _would_send_foreign_key(node, synced.note, server):
+    if not text.startswith("/") and _would_send_foreign_key(node, synced.status, server):
         return True
-    is_private = synced.note.is_private
+    is_private = synced.status.is_private
     if (above := len(names) - len(synced.relative.parts)) > 0:  # it names the folder itself
         return _server_has_path(server.node, names[:above], is_secret=False)
     if os.path.lexists(names[0]) or not _server_has_path(
@@ -146,8 +146,8 @@ async def _exists_or_is_in_trash(client: "BaseClient", path: str) -> bool:
 def warn_unless_syncing(local: Path) -> None:
     """Warn that a server change has not reached a local path, unless a client is syncing it."""
     for synced in find_synced_paths(str(local))[:1]:
-        folder = printable(synced.note.local)
-        if synced.note.direction == "push":
+        folder = printable(synced.status.local)
+        if synced.status.direction == "push":
             pending = f"{folder} is upload-only, so the local files are unchanged."
         elif not synced.record.is_running:
             pending = (

@@ -16,18 +16,18 @@ class SyncedPath:
     """A path of this machine in a synced folder. It does not have to exist."""
 
     record: FolderRecord
-    note: StatusRecord
+    status: StatusRecord
     relative: Path  # relative to the folder
 
     @property
     def local(self) -> Path:
         """The path on this machine, spelled as the folder's record spells it."""
-        return Path(self.note.local, self.relative)
+        return Path(self.status.local, self.relative)
 
     @property
     def path(self) -> str:
         """The path on the server."""
-        return "/".join((self.note.path.rstrip("/"), *self.relative.parts)) or "/"
+        return "/".join((self.status.path.rstrip("/"), *self.relative.parts)) or "/"
 
 
 def find_synced_paths(text: str) -> list[SyncedPath]:
@@ -61,7 +61,7 @@ def _match_synced_folders(local: Path) -> list[SyncedPath]:
         if status.is_private or not is_private
         if (inside := _relative_to_folder(local, Path(status.local))) is not None
     ]
-    return sorted(found, key=lambda one: (len(one.relative.parts), -one.note.last_pass))
+    return sorted(found, key=lambda one: (len(one.relative.parts), -one.status.last_pass))
 
 
 def _relative_to_folder(local: Path, folder: Path) -> Path | None:
@@ -96,7 +96,7 @@ def find_local_path(text: str) -> ResolvedLocalPath | None:
     found = find_synced_paths(text)
     if not found:
         return None
-    local, status = found[0].local, found[0].note
+    local, status = found[0].local, found[0].status
     original = (
         _conflict_original_path(found[0].relative.as_posix(), status)
         if looks_like_copy(local.name)

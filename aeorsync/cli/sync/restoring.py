@@ -102,7 +102,7 @@ def find_folder(where: ServerPath) -> "LocalFolder | None":
     if where.local is None:
         known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
     else:
-        known = [(one.record, one.note) for one in find_synced_paths(str(where.local))]
+        known = [(one.record, one.status) for one in find_synced_paths(str(where.local))]
     for record, note in known:
         is_inside = RemoteScope.of(note.path).relative(where.path.rstrip("/")) is not None
         if is_inside and note.is_at(where.node.url) and record.ledger.exists():
