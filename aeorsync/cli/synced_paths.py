@@ -82,7 +82,7 @@ class ResolvedLocalPath:
     """
 
     local: Path
-    note: StatusRecord
+    status: StatusRecord
     path: str
     is_copy: bool
 

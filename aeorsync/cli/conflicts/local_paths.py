@@ -38,7 +38,7 @@ def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
     )
     if found is None:
         return resolve_path(text, server)
-    node = server_of_synced_folder(found.note, server)
+    node = server_of_synced_folder(found.status, server)
     return ServerPath(node, parse(found.path), text.endswith("/"), found.local, found.is_copy)
 
 

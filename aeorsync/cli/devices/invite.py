@@ -176,9 +176,9 @@ def _folder(
     if found is not None:
         from aeorsync.config.settings import resolve_target  # noqa: PLC0415
 
-        node = resolve_target(found.note.url, caller.key, profile=found.note.profile)
+        node = resolve_target(found.status.url, caller.key, profile=found.status.profile)
         _require_plain(node, parse(found.path))
-        _finish_setup(Path(found.note.local), has_service=has_service, quiet=caller.as_json)
+        _finish_setup(Path(found.status.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
     return _set_up_sync(local or Path(), caller, has_service=has_service, may_merge=may_merge)
 

@@ -37,7 +37,7 @@ def require_no_private_names(text: str, may_send: Callable[[str], bool]) -> None
         return
     advice = "Give the full path on the node, or its URL"
     if synced is not None:
-        advice = f"On the node it is: {synced.note.url}{synced.path}"
+        advice = f"On the node it is: {synced.status.url}{synced.path}"
     message = (
         f"{text} is inside the private folder {private}, and this command takes a path on the"
         f" node. Nothing was sent. {advice}"

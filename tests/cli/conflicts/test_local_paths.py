@@ -61,7 +61,7 @@ def test_local_files_and_conflict_copies_map_to_their_server_path(
         Path(name).touch()
     found = find_local_path(text)
     assert (found.path, found.is_copy) == (path, is_copy)
-    assert (found.note.url, found.note.profile) == ("http://h:1", None)
+    assert (found.status.url, found.status.profile) == ("http://h:1", None)
 
 
 def test_a_local_file_is_matched_to_a_version_by_its_content(docs: Path) -> None:
