@@ -88,7 +88,7 @@ class LinkOptions:
         typer.Option(metavar="SIZE", help="With --upload: maximum total size. (default: 10GB)"),
     ] = None
 
-    def request(self, path: str) -> dict[str, Any]:
+    def request_body(self, path: str) -> dict[str, Any]:
         """Return the request body that creates a link to a path."""
         link = {
             "path": path,
@@ -134,7 +134,7 @@ def share(
     what = resolve_path(path, caller)
     require_plain(what, "nodes cannot decrypt it for a public link; see aeorsync private invite")
     with hint_if_not_synced_yet(what):
-        created = send_request(what.node, "POST", "/auth/keys", wish.request(what.path))
+        created = send_request(what.node, "POST", "/auth/keys", wish.request_body(what.path))
     caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)
     for text in created.get("warnings", ()):
         say(Text(printable(text), "yellow"), err=True)
