@@ -72,7 +72,7 @@ class NodeRow:
     def __init__(self, node: JsonResponse, link: dict[str, Any] | None) -> None:
         self.node_id: int = node["node_id"]
         self.name = printable(display_name(node))
-        self.link = link
+        self.connection = link
         presence = node["presence"]
         limits = [
             *filter(None, [format_role(node)]),
@@ -92,7 +92,7 @@ class NodeRow:
     @property
     def is_paused(self) -> bool:
         """Whether the peer connection is paused."""
-        return self.link is not None and not self.link.get("enabled", True)
+        return self.connection is not None and not self.connection.get("enabled", True)
 
 
 def build_node_rows(status: JsonResponse, members: list[JsonResponse]) -> list[NodeRow]:
@@ -233,7 +233,9 @@ class ClusterView(App[None]):
         while True:
             self._refresh_needed.clear()
             await self._refresh_status()
-            is_moving = any(row.link and row.link.get("progress") for row in self._rows)
+            is_moving = any(
+                row.connection and row.connection.get("progress") for row in self._rows
+            )
             with suppress(TimeoutError):
                 pause = _TRANSFER_POLL_INTERVAL_S if is_moving else _POLL_INTERVAL_S
                 await asyncio.wait_for(self._refresh_needed.wait(), pause)
@@ -337,7 +339,7 @@ class ClusterView(App[None]):
     def action_pause(self) -> None:
         """Pause or resume the connection to the selected node."""
         row = self._selected_row()
-        if row is None or row.link is None:
+        if row is None or row.connection is None:
             self.notify("There is no connection to pause. Select another node.", markup=False)
             return
         is_paused = row.is_paused
@@ -351,7 +353,7 @@ class ClusterView(App[None]):
     def action_exchange(self, direction: str) -> None:
         """Pull from or push to the selected node, or all peers if this node is selected."""
         row = self._selected_row()
-        peer = row.node_id if row is not None and row.link is not None else None
+        peer = row.node_id if row is not None and row.connection is not None else None
         who = row.name if row is not None and peer is not None else "all nodes"
 
         async def exchange() -> str:
