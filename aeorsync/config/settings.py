@@ -71,15 +71,15 @@ __all__ = [
     "Profiles",
     "Setting",
     "Settings",
-    "Target",
-    "debugging",
+    "TargetNode",
+    "is_debug_enabled",
     "is_loopback",
     "is_service",
     "load",
     "may_force_color",
     "misspelled_variable_warnings",
-    "secret",
-    "target",
+    "read_secret",
+    "resolve_target",
 ]
 
 DEBUG_VARIABLE: Final = "AEORSYNC_DEBUG"

@@ -91,7 +91,7 @@ def test_node_settings_and_synced_folders_share_one_config_file(tmp_path: Path) 
         (table(max_delete="true"), "sync 1.max_delete: must be a whole number or a string"),
         (table(max_delete="-1"), "sync 1.max_delete: '-1' is neither a number"),
         (table(delete_local='"no"'), "sync 1.delete_local: must be true or false"),
-        (table(local='"docs"'), "sync 1.local: 'docs' is not an absolute path"),
+        (table(local='"docs"'), "sync 1.local: 'docs' must be an absolute path"),
         (table(remote='"ftp://h/x"'), "sync 1.remote"),
         (table(remote='"http://h/a/../b"'), "sync 1.remote"),
         (table(remote='"http://h/a%FF"'), "has a path that is not UTF-8"),

@@ -60,7 +60,7 @@ def call(
 def test_an_error_response_raises_the_error_for_its_status_with_its_message(
     status: int, error: type[AeorError]
 ) -> None:
-    with pytest.raises(error, match=r"http://peer answered .*: not today") as caught:
+    with pytest.raises(error, match=r"http://peer responded with .*: not today") as caught:
         call(answer(status, b'{"error":"not today","code":"X"}'))
     assert type(caught.value) is error
 
@@ -70,7 +70,7 @@ def test_an_error_response_raises_the_error_for_its_status_with_its_message(
     [
         (b"", "no reason given"),
         (b'{"status":"starting","message":"The node is starting."}', "400: The node is starting."),
-        (b"<html><h1>400 Bad</h1></html>", "400: Bad Request, says a web page: that is a proxy"),
+        (b"<html><h1>400 Bad</h1></html>", "400: Bad Request (a web page): the response"),
         (b"\x1b[31mred\n\xff", "\\x1b[31mred\\n"),
         (b'{"error": 5}', '{"error": 5}'),
         (b'{"error":"Bearer abc.def"}', "Bearer ***"),
@@ -90,8 +90,8 @@ def test_peer_error_text_is_truncated_and_sanitized(body: bytes, shown: str) -> 
     ("location", "shown"),
     [
         ("https://files.example/system/health", "it redirects to https://files.example;"),
-        ("/login", "Moved Permanently, says a web page"),
-        ("javascript://x", "Moved Permanently, says a web page"),
+        ("/login", "Moved Permanently (a web page)"),
+        ("javascript://x", "Moved Permanently (a web page)"),
     ],
 )
 def test_a_redirect_is_not_followed_and_its_target_is_reported(location: str, shown: str) -> None:
@@ -147,7 +147,7 @@ def test_a_peer_that_sends_slowly_hits_the_deadline() -> None:
             await asyncio.sleep(0.005)
             yield b"x"
 
-    with pytest.raises(UnavailableError, match=r"did not finish an answer in 0\.05 s"):
+    with pytest.raises(UnavailableError, match=r"did not finish its response within 0\.05 s"):
         call(httpx.Response(200, stream=Body(drip())), deadline_s=0.05)
 
 

@@ -252,7 +252,7 @@ async def test_what_came_before_a_connection_broke_is_kept() -> None:
 
     got = bytearray()
     async with serving(hang_up) as way:
-        with pytest.raises(UnavailableError, match="before its answer was whole"):
+        with pytest.raises(UnavailableError, match="before its response was complete"):
             await take(way)
     assert got == BODY[: 2 * MIB + 7]
 

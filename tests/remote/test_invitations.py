@@ -61,8 +61,8 @@ def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
     async def conversation(node: Served, text: str) -> None:
         other = f"{text.partition('-')[0]}-zoo-zoo"
         told = [await refusal(node, one) for one in (other, other, other, text, "9-zoo-zoo")]
-        wrong = "The code is wrong, or somebody stands between you and 127.0.0.1."
-        ended = "This code has ended. On the first machine: aeorsync invite PATH"
+        wrong = "The code is wrong, or someone is intercepting the connection to 127.0.0.1."
+        ended = "This code has expired. On the first machine: aeorsync invite PATH"
         assert told == [f"{wrong} Two more tries.", f"{wrong} One more try.", ended, ended, ended]
         assert labels(node.here) == []
 

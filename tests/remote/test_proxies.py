@@ -64,7 +64,7 @@ def test_localhost_bypasses_the_proxy(host: str) -> None:
 
 @pytest.mark.parametrize("text", ["socks4://p", "https://p", "http://", "http://p:x"])
 def test_an_unusable_proxy_is_reported_with_advice(text: str) -> None:
-    with pytest.raises(BadRequestError, match=r"all_proxy names no proxy.*NO_PROXY"):
+    with pytest.raises(BadRequestError, match=r"all_proxy is not a supported proxy.*NO_PROXY"):
         proxy_for(HTTP, {"all_proxy": text})
 
 
@@ -79,8 +79,8 @@ def test_errors_say_that_a_proxy_was_used(monkeypatch: pytest.MonkeyPatch) -> No
     with ForwardProxy() as proxy:
         monkeypatch.setenv("http_proxy", proxy.address)
         named = f"through the proxy http://{proxy.address} of http_proxy"
-        with pytest.raises(AeorError, match=f"{named} answered 502"):
+        with pytest.raises(AeorError, match=f"{named} responded with 502"):
             asyncio.run(ask())
     monkeypatch.setenv("http_proxy", f"127.0.0.1:{free_port()}")
-    with pytest.raises(UnavailableError, match="of http_proxy: no server listens there"):
+    with pytest.raises(UnavailableError, match="of http_proxy: no server is listening"):
         asyncio.run(ask())

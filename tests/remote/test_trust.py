@@ -126,7 +126,7 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
     await ask(showing(*other.issue("127.0.0.1")[1::2]))
     with pytest.raises(UntrustedError, match="for another host"):
         await ask(showing(*other.issue("elsewhere.example")[1::2]))
-    with pytest.raises(UntrustedError, match="not trusted here") as caught:
+    with pytest.raises(UntrustedError, match="untrusted certificate authority") as caught:
         await ask(member(tmp_path, FOREIGN))
     assert caught.value.is_unknown
     assert isinstance(caught.value, UnavailableError)
@@ -171,9 +171,9 @@ def refusal(code: int, words: str = "words of a library") -> ssl.SSLCertVerifica
     ("code", "words"),
     [
         (9, "not valid yet; compare the clocks"),
-        (10, "expired; renew it there"),
+        (10, "expired; renew it on that server"),
         (18, "self-signed .*--cluster-ca"),
-        (20, "authority that is not trusted here; .*--cluster-ca"),
+        (20, "untrusted certificate authority; .*--cluster-ca"),
         (62, "for another host"),
         (64, "for another host"),
         (26, "cannot be verified: words of a library"),
