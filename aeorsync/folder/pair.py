@@ -52,7 +52,7 @@ class SyncPair(msgspec.Struct):
             incremented, and that generation matches the ledger's.
         tries: For each path, the number of consecutive passes during which it changed.
         problem_paths: Paths that were reported as problems.
-        waiting: Paths that are not ignored and may still have a pending remote change.
+        pending_paths: Paths that are not ignored and may still have a pending remote change.
         growing_directories: New directories that are not uploaded until they stop growing.
     """
 
@@ -72,7 +72,7 @@ class SyncPair(msgspec.Struct):
     is_generation_current: bool = True
     tries: dict[str, int] = msgspec.field(default_factory=dict)
     problem_paths: set[str] = msgspec.field(default_factory=set)
-    waiting: set[str] = msgspec.field(default_factory=set)
+    pending_paths: set[str] = msgspec.field(default_factory=set)
     growing_directories: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)
 
     @property

@@ -377,13 +377,13 @@ class FolderSync:
 
     def _store_pending_count(self, outcome: Outcome) -> None:
         pair, ledger = self._opened, self._opened.ledger
-        if pair.waiting:
-            pair.waiting &= ledger.pending_paths()
+        if pair.pending_paths:
+            pair.pending_paths &= ledger.pending_paths()
             # These directories hold only ignored files, so nothing is left to apply.
-            pair.waiting -= {
+            pair.pending_paths -= {
                 one.path for one in outcome.problems if one.why is ProblemReason.NOT_EMPTY
             }
-        ledger.journal.waiting = len(pair.waiting)
+        ledger.journal.waiting = len(pair.pending_paths)
 
     def _store_problems(self, outcome: Outcome, run: "_SyncRun") -> None:
         ledger, journal = self._opened.ledger, self._opened.ledger.journal

@@ -91,15 +91,15 @@ class _PlanBuilder:
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
         own_data = exclusions.find_remote_own_data(self._ledger, dict(pending), is_all=is_all)
         if is_all:
-            self._pair.waiting.clear()
-        self._pair.waiting.update(path for path, _ in pending)
+            self._pair.pending_paths.clear()
+        self._pair.pending_paths.update(path for path, _ in pending)
         status = self._verified.status
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.server_in_doubt:
             status = VersionStatus(status.current, late=status.late, hidden=status.hidden)
         skipped = self._add_remote_changes(planner, local_changes, status, own_data)
-        self._pair.waiting -= skipped
+        self._pair.pending_paths -= skipped
         for path, change in local_changes.items():
             planner.add(path, change.synced or status.resurrected.get(path), change, UNCHANGED)
         plan = self._finish(planner)
