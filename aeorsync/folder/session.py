@@ -162,7 +162,7 @@ class FolderSync:
             AeorError: The server refused a request, or cannot be reached. What was done is
                 recorded.
         """
-        async with ProgressMeter(self._opened.transfers, report).running() as metered:
+        async with ProgressMeter(self._open_pair.transfers, report).running() as metered:
             return await self._run_until_done(ScanScope(), metered)
 
     async def watch(self, report: Report = discard_event, retry: Retry | None = None) -> None:
@@ -179,7 +179,7 @@ class FolderSync:
             RecordsLostError: The ledger was deleted. Reopening the folder starts a fresh sync.
             AeorError: The server rejects the key, or reports another permanent error.
         """
-        pair = self._opened
+        pair = self._open_pair
         pair.is_watching = True
         triggers = PassTriggers(pair.transfers.wakeup)
         # Start watching first, or changes made during the first pass could be missed.
@@ -222,7 +222,7 @@ class FolderSync:
 
     async def _run_until_done(self, scan_scope: ScanScope, report: Report) -> Outcome:
         """Run passes until no work is left, and report them as one pass."""
-        transfers, run = self._opened.transfers, _SyncRun(self._clock.monotonic())
+        transfers, run = self._open_pair.transfers, _SyncRun(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         next_scope: ScanScope | None = scan_scope
         passes, growing = 0, dict[str, float]()
@@ -247,7 +247,7 @@ class FolderSync:
         self, scan_scope: ScanScope, remaining: RemainingWork, passes: int
     ) -> ScanScope | None:
         """Return the scope of the next pass, or None if only large transfers are left."""
-        tries, has_remote_changes = self._opened.tries, remaining.has_remote_changes
+        tries, has_remote_changes = self._open_pair.tries, remaining.has_remote_changes
         retry_paths = frozenset(path for path in remaining.retry_paths if tries[path] < MAX_TRIES)
         if self.options.dry_run:
             # A dry run reports everything in one pass. Only paths that changed get a second.
@@ -285,7 +285,7 @@ class FolderSync:
                             Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))
                         )
                     )
-                    await bridge.run(self._opened.ledger.journal.held.update, {"": False})
+                    await bridge.run(self._open_pair.ledger.journal.held.update, {"": False})
                     await self._wait_for_release()
                     scan_scope = ScanScope()
                     continue
@@ -307,13 +307,13 @@ class FolderSync:
         remaining = await self._run_pass(scan_scope, report, run)
         # Schedule first, so that the end of the pass is not reported as "no work left".
         is_much = len(run.stats.synced_paths) >= LARGE_PASS_PATHS
-        triggers.pass_ended(remaining, self._opened.tries, _now(), is_much=is_much)
+        triggers.pass_ended(remaining, self._open_pair.tries, _now(), is_much=is_much)
         outcome = await self._finish_run(run, report)
         triggers.schedule_retries(scan_scope, outcome.problems, _now())
 
     async def _wait_for_trigger(self, triggers: PassTriggers) -> ScanScope:
         """Wait for a trigger and return the scope of the next pass."""
-        transfers = self._opened.transfers
+        transfers = self._open_pair.transfers
         while (scan_scope := triggers.next(_now(), has_arrived=transfers.has_finished)) is None:
             triggers.wakeup.clear()
             with suppress(TimeoutError):
@@ -329,11 +329,11 @@ class FolderSync:
 
     async def _wait_for_release(self) -> None:
         """Wait until the user releases deletions or withheld paths (``sync release``)."""
-        ledger = self._opened.ledger
+        ledger = self._open_pair.ledger
 
         def is_released() -> bool:
             # The kernel reports neither a lazy unmount nor that a parent directory was renamed.
-            self._opened.root.check()
+            self._open_pair.root.check()
             ledger.require_file()
             ledger.detect_external_writes()
             rescan, ledger.journal.rescan = ledger.journal.rescan, None
@@ -352,19 +352,19 @@ class FolderSync:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         return await SyncPass(
-            self._opened, scan_scope, report, run.stats, run.urgent_changes
+            self._open_pair, scan_scope, report, run.stats, run.urgent_changes
         ).run()
 
     async def _finish_run(self, run: "_SyncRun", report: Report) -> Outcome:
         """Record and report the outcome of a run."""
-        for path in run.pop_fixed_paths(self._opened.problem_paths):
+        for path in run.pop_fixed_paths(self._open_pair.problem_paths):
             report(Mended(path))
         outcome = await bridge.run(self._record_outcome, run)
         report(PassEnded(outcome))
         return outcome
 
     def _record_outcome(self, run: "_SyncRun") -> Outcome:
-        pair, stats, is_dry = self._opened, run.stats, self.options.dry_run
+        pair, stats, is_dry = self._open_pair, run.stats, self.options.dry_run
         pair.is_generation_current = pair.is_generation_current and not stats.synced_paths
         if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
             self._increment_generation()
@@ -376,7 +376,7 @@ class FolderSync:
         return outcome
 
     def _store_pending_count(self, outcome: Outcome) -> None:
-        pair, ledger = self._opened, self._opened.ledger
+        pair, ledger = self._open_pair, self._open_pair.ledger
         if pair.pending_paths:
             pair.pending_paths &= ledger.pending_paths()
             # These directories hold only ignored files, so nothing is left to apply.
@@ -386,7 +386,7 @@ class FolderSync:
         ledger.journal.waiting = len(pair.pending_paths)
 
     def _store_problems(self, outcome: Outcome, run: "_SyncRun") -> None:
-        ledger, journal = self._opened.ledger, self._opened.ledger.journal
+        ledger, journal = self._open_pair.ledger, self._open_pair.ledger.journal
         # Released clients cannot open a ledger with a reason that they do not know.
         problems = [
             (
@@ -415,7 +415,7 @@ class FolderSync:
         Without this, the next run could mistake an older state of either one for the current
         state.
         """
-        pair = self._opened
+        pair = self._open_pair
         if pair.is_generation_current or self.options.dry_run:
             return
         if key := generation_key(pair.ledger, pair.scope):
@@ -429,7 +429,7 @@ class FolderSync:
     # Opening
 
     @property
-    def _opened(self) -> SyncPair:
+    def _open_pair(self) -> SyncPair:
         if self._pair is None:
             raise StartupError("the folder is not open", 1)
         return self._pair

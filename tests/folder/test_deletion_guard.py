@@ -554,7 +554,7 @@ async def test_a_watcher_runs_a_full_scan_before_it_reports_a_hold(a: Person) ->
     a.make(*PHOTOS)
     async with a.opened() as folder:
         await folder.run_once()
-        folder._opened.is_watching = True
+        folder._open_pair.is_watching = True
         a.move("photos", "pictures")  # the event for the new name comes later
         await folder._run_until_done(ScanScope(paths=frozenset({"photos"})), a.events.append)
     assert not has(a, Problem)
