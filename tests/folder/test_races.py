@@ -63,7 +63,7 @@ def every_change(root: SafeRoot, number: int) -> None:
     with root.folder("a/b") as folder, translate_disk_errors("a/b"):
         with closing(folder.create_staged_file()) as staged:
             staged.write(b"theirs")
-            staged.finish(number, executable=True)
+            staged.set_times_and_mode(number, executable=True)
             placed = folder.place(staged, name, folder.fingerprint(name))
         folder.touch(name, placed, number + 1, executable=False)
         folder.make_folder("inner")

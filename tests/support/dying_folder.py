@@ -57,7 +57,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
             else:
                 staged = folder.create_staged_file()
                 staged.write(b"theirs")
-                staged.finish(5, executable=False)
+                staged.set_times_and_mode(5, executable=False)
                 folder.place(staged, "file", seen)
         except directory.EntryChangedError:
             pass

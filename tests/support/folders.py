@@ -86,7 +86,7 @@ def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = 
     """Put a file in the place of what was seen there, as a download does."""
     with closing(folder.create_staged_file()) as staged:
         staged.write(text.encode())
-        staged.finish(1_000_000_007, executable=False)
+        staged.set_times_and_mode(1_000_000_007, executable=False)
         folder.place(staged, name, expected)
 
 

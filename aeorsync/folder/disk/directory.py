@@ -166,7 +166,7 @@ class StagedFile(msgspec.Struct):
         durable.append(self.handle, data)
         self.size += len(data)
 
-    def finish(
+    def set_times_and_mode(
         self,
         mtime_ns: int,
         *,
@@ -421,7 +421,7 @@ class Directory:
                     while data := os.pread(handle, _COPY_BLOCK_SIZE, staged.size):
                         staged.write(data)
                     inherited = LocalMetadata.from_descriptor(handle)
-                    staged.finish(
+                    staged.set_times_and_mode(
                         mtime_ns,
                         executable=executable,
                         inherited=inherited,

@@ -542,7 +542,7 @@ def set_metadata(folder: Directory, download: Download, file: StagedFile) -> Non
     if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
         like = folder.access(local.name(download.path))
     remote_state = download.remote
-    file.finish(
+    file.set_times_and_mode(
         remote_state.mtime_ns,
         executable=remote_state.executable,
         inherited=like,

@@ -293,7 +293,7 @@ class _RepositoryMerge:
                 closing(folder.create_staged_file()) as staged,
             ):
                 staged.write(f"{tip}\n".encode())
-                staged.finish(self._context.began_ns, executable=False)
+                staged.set_times_and_mode(self._context.began_ns, executable=False)
                 staged.sync()
                 placed = folder.place(staged, own, None)
             synced = self._context.ledger.synced_state(path)
