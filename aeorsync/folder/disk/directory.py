@@ -230,7 +230,7 @@ class Directory:
         found = self.stat(name)
         return found and Fingerprint.of(found)
 
-    def access(self, name: str) -> LocalMetadata | None:
+    def read_metadata(self, name: str) -> LocalMetadata | None:
         """Return the inheritable metadata of a file, or None if it does not exist."""
         try:
             with self.open(name) as handle:

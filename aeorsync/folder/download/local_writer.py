@@ -540,7 +540,7 @@ def set_metadata(folder: Directory, download: Download, file: StagedFile) -> Non
     """Set the times and the mode of a file before it is put in its place."""
     like = None
     if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
-        like = folder.access(local.name(download.path))
+        like = folder.read_metadata(local.name(download.path))
     remote_state = download.remote
     file.set_times_and_mode(
         remote_state.mtime_ns,

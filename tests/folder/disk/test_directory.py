@@ -101,7 +101,7 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     secret.chmod(0o4640)
     with closing(folder.create_staged_file()) as staged:
         assert (root.path / staged.name).stat().st_mode & 0o777 == 0o600
-        staged.set_times_and_mode(5, executable=True, inherited=folder.access("secret"))
+        staged.set_times_and_mode(5, executable=True, inherited=folder.read_metadata("secret"))
         folder.place(staged, "secret", folder.fingerprint("secret"))
     assert secret.stat().st_mode & 0o7777 == 0o750
     folder.touch("secret", folder.fingerprint("secret"), 7, executable=False)
@@ -122,7 +122,7 @@ def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
     os.setxattr(plan, "system.posix_acl_access", people)
     before = owners(plan.stat())
     with closing(folder.create_staged_file()) as staged:
-        staged.set_times_and_mode(5, executable=False, inherited=folder.access("plan"))
+        staged.set_times_and_mode(5, executable=False, inherited=folder.read_metadata("plan"))
         folder.place(staged, "plan", folder.fingerprint("plan"))
     assert (plan.read_bytes(), owners(plan.stat())) == (b"", before)
     assert os.getxattr(plan, "system.posix_acl_access") == people
@@ -263,7 +263,7 @@ def test_a_replaced_file_keeps_its_extended_attributes(
     tagged.chmod(mode)
     with closing(folder.create_staged_file()) as staged:
         staged.write(b"new")
-        staged.set_times_and_mode(5, executable=False, inherited=folder.access("tagged"))
+        staged.set_times_and_mode(5, executable=False, inherited=folder.read_metadata("tagged"))
         folder.place(staged, "tagged", folder.fingerprint("tagged"))
     assert tagged.read_text() == "new"
     assert {name: os.getxattr(tagged, name) for name in os.listxattr(tagged)} == attributes
@@ -278,5 +278,5 @@ def test_a_replaced_file_loses_its_capability_and_ima_attributes(
     monkeypatch.setattr(os, "getxattr", lambda *_: b"value")
     monkeypatch.setattr(os, "setxattr", written := Mock())
     with closing(folder.create_staged_file()) as staged:
-        staged.set_times_and_mode(5, executable=True, inherited=folder.access("tool"))
+        staged.set_times_and_mode(5, executable=True, inherited=folder.read_metadata("tool"))
     assert {call.args[1] for call in written.call_args_list}.intersection(names) == {"user.tag"}
