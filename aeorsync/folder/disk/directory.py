@@ -260,7 +260,7 @@ class Directory:
         leases.ensure_next_write_updates_times(handle)
         return handle
 
-    def head(self, name: str, size: int) -> bytes:
+    def read_first_bytes(self, name: str, size: int) -> bytes:
         """Return the first bytes of a file; none if it cannot be read."""
         with suppress(OSError, EntryChangedError), self.open(name) as handle:
             return os.pread(handle, size, 0)

@@ -119,7 +119,7 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     with root.open_parent(path) as (folder, name):
         if size is None:
             return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER
-        data = folder.head(name, own_files.MAX_OUTPUT)
+        data = folder.read_first_bytes(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False
     return not (

@@ -162,7 +162,7 @@ def _system_file_deletion(folder: Directory, path: str) -> DeleteLocal | None:
     )
     if fingerprint is None or fingerprint.kind is not Kind.FILE:
         return None
-    head = folder.head(name, _USUAL_SIZE)
+    head = folder.read_first_bytes(name, _USUAL_SIZE)
     is_useless = head == b"*\n" if is_in_store else _has_system_content(name, head)
     return DeleteLocal(path, fingerprint) if is_useless else None
 
