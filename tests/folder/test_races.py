@@ -64,11 +64,11 @@ def every_change(root: SafeRoot, number: int) -> None:
         with closing(folder.create_staged_file()) as staged:
             staged.write(b"theirs")
             staged.set_times_and_mode(number, executable=True)
-            placed = folder.place(staged, name, folder.fingerprint(name))
+            placed = folder.install_staged(staged, name, folder.fingerprint(name))
         folder.touch(name, placed, number + 1, executable=False)
         folder.make_folder("inner")
         with closing(folder.create_staged_symlink("/nowhere", number)) as link:
-            folder.place(link, "link", folder.fingerprint("link"))
+            folder.install_staged(link, "link", folder.fingerprint("link"))
         os.close(folder.open(name))
         if number % 3 == 0 and (seen := folder.fingerprint(name)):
             folder.remove(name, seen)

@@ -58,7 +58,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
                 staged = folder.create_staged_file()
                 staged.write(b"theirs")
                 staged.set_times_and_mode(5, executable=False)
-                folder.place(staged, "file", seen)
+                folder.install_staged(staged, "file", seen)
         except directory.EntryChangedError:
             pass
 

@@ -87,7 +87,7 @@ def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = 
     with closing(folder.create_staged_file()) as staged:
         staged.write(text.encode())
         staged.set_times_and_mode(1_000_000_007, executable=False)
-        folder.place(staged, name, expected)
+        folder.install_staged(staged, name, expected)
 
 
 def change(folder: Directory, verb: str, name: str, seen: Fingerprint) -> None:

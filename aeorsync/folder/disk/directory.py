@@ -352,7 +352,7 @@ class Directory:
         found = os.stat(name, dir_fd=self.handle, follow_symlinks=False)
         return StagedFile(self.handle, name, -1, local.inode(found), self.settings.mode)
 
-    def place(self, staged: StagedFile, name: str, expected: Fingerprint | None) -> Fingerprint:
+    def install_staged(self, staged: StagedFile, name: str, expected: Fingerprint | None) -> Fingerprint:
         """Rename a staged entry over the ``expected`` one, and return its fingerprint.
 
         Raises:
@@ -429,7 +429,7 @@ class Directory:
                         opened=opened,
                     )
                     staged.sync()
-                    installed = self.place(staged, name, expected)
+                    installed = self.install_staged(staged, name, expected)
                 self.sync()
                 return installed
             mode = bits = found.st_mode & 0o777

@@ -228,7 +228,7 @@ class LocalWriter:
             with closing(
                 folder.create_staged_symlink(remote_state.content.decode(), remote_state.mtime_ns)
             ) as staged:
-                fingerprint = folder.place(staged, local.name(download.path), expected)
+                fingerprint = folder.install_staged(staged, local.name(download.path), expected)
             return {download.path: self._synced_state(fingerprint, download, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
@@ -315,7 +315,7 @@ class LocalWriter:
         self, folder: Directory, download: Download, file: StagedFile, chunks: bytes
     ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
-        fingerprint = folder.place(
+        fingerprint = folder.install_staged(
             file, local.name(download.path), self._prepare_target(folder, download)
         )
         return self._synced_state(fingerprint, download, chunks)

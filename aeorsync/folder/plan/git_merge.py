@@ -295,7 +295,7 @@ class _RepositoryMerge:
                 staged.write(f"{tip}\n".encode())
                 staged.set_times_and_mode(self._context.began_ns, executable=False)
                 staged.sync()
-                placed = folder.place(staged, own, None)
+                placed = folder.install_staged(staged, own, None)
             synced = self._context.ledger.synced_state(path)
             self._local_changes[path] = LocalChange(
                 path, placed, synced, is_racy=True, is_unread=True

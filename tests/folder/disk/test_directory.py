@@ -102,7 +102,7 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     with closing(folder.create_staged_file()) as staged:
         assert (root.path / staged.name).stat().st_mode & 0o777 == 0o600
         staged.set_times_and_mode(5, executable=True, inherited=folder.read_metadata("secret"))
-        folder.place(staged, "secret", folder.fingerprint("secret"))
+        folder.install_staged(staged, "secret", folder.fingerprint("secret"))
     assert secret.stat().st_mode & 0o7777 == 0o750
     folder.touch("secret", folder.fingerprint("secret"), 7, executable=False)
     assert (secret.stat().st_mode & 0o7777, secret.stat().st_mtime_ns) == (0o640, 7)
@@ -123,7 +123,7 @@ def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
     before = owners(plan.stat())
     with closing(folder.create_staged_file()) as staged:
         staged.set_times_and_mode(5, executable=False, inherited=folder.read_metadata("plan"))
-        folder.place(staged, "plan", folder.fingerprint("plan"))
+        folder.install_staged(staged, "plan", folder.fingerprint("plan"))
     assert (plan.read_bytes(), owners(plan.stat())) == (b"", before)
     assert os.getxattr(plan, "system.posix_acl_access") == people
 
@@ -132,7 +132,7 @@ def test_symlinks_are_placed_and_moved_and_only_empty_directories_are_removed(
     root: SafeRoot, folder: Directory
 ) -> None:
     with closing(folder.create_staged_symlink("/nowhere", 5)) as staged:
-        placed = folder.place(staged, "link", None)
+        placed = folder.install_staged(staged, "link", None)
     assert placed.mtime_ns == 5
     folder.make_folder("a")
     with root.folder("a") as below:
@@ -264,7 +264,7 @@ def test_a_replaced_file_keeps_its_extended_attributes(
     with closing(folder.create_staged_file()) as staged:
         staged.write(b"new")
         staged.set_times_and_mode(5, executable=False, inherited=folder.read_metadata("tagged"))
-        folder.place(staged, "tagged", folder.fingerprint("tagged"))
+        folder.install_staged(staged, "tagged", folder.fingerprint("tagged"))
     assert tagged.read_text() == "new"
     assert {name: os.getxattr(tagged, name) for name in os.listxattr(tagged)} == attributes
 
