@@ -281,7 +281,7 @@ class _ConflictCopyUpdater:
         is_as_wanted = (fingerprint.mtime_ns, fingerprint.executable) == wanted and not closed
         if fingerprint.kind is Kind.FILE and not is_as_wanted:
             with suppress(AeorError), self._context.root.open_parent(path) as (folder, name):
-                return folder.touch(
+                return folder.set_times_and_mode(
                     name, fingerprint, wanted[0], executable=wanted[1], closed=closed
                 )
         return fingerprint

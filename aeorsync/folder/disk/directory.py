@@ -394,7 +394,7 @@ class Directory:
                 rename.rename_new(folder.handle, to_name, self.handle, name)
             self._raise_changed(name)
 
-    def touch(
+    def set_times_and_mode(
         self,
         name: str,
         expected: Fingerprint,

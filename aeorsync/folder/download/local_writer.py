@@ -381,7 +381,7 @@ class LocalWriter:
     ) -> SyncedState:
         remote_state, name = download.remote, local.name(download.path)
         closed = remote_state.closed if self._context.root.has_modes else 0
-        fingerprint = folder.touch(
+        fingerprint = folder.set_times_and_mode(
             name,
             fingerprint,
             remote_state.mtime_ns,
