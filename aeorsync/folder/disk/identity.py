@@ -59,7 +59,7 @@ class RootId(msgspec.Struct, frozen=True):
     """
 
     inode: int
-    system: int
+    filesystem_id: int
     folder_id: str = ""
 
     @classmethod
@@ -74,11 +74,11 @@ class RootId(msgspec.Struct, frozen=True):
         return cls(os.fstat(folder).st_ino, os.fstatvfs(folder).f_fsid, read_folder_id(folder))
 
     def __str__(self) -> str:
-        return f"{self.inode}:{self.system}"
+        return f"{self.inode}:{self.filesystem_id}"
 
     def matches_folder(self, folder: int, found: "RootId") -> bool:
         """Whether an open folder, whose identity is ``found``, is this one; see the top."""
-        is_as_before = (self.inode, self.system) == (found.inode, found.system)
+        is_as_before = (self.inode, self.filesystem_id) == (found.inode, found.filesystem_id)
         if not self.folder_id:
             return is_as_before
         if found.folder_id != self.folder_id:
@@ -88,7 +88,7 @@ class RootId(msgspec.Struct, frozen=True):
         kind = mounts.kind(folder)
         is_other_inode = self.inode != found.inode and mounts.is_linux(kind)
         return not is_other_inode and (
-            self.system == found.system or not mounts.has_stable_id(kind)
+            self.filesystem_id == found.filesystem_id or not mounts.has_stable_id(kind)
         )
 
 
