@@ -333,7 +333,7 @@ class FolderSync:
 
         def is_released() -> bool:
             # The kernel reports neither a lazy unmount nor that a parent directory was renamed.
-            self._open_pair.root.check()
+            self._open_pair.root.require_present()
             ledger.require_file()
             ledger.detect_external_writes()
             rescan, ledger.journal.rescan = ledger.journal.rescan, None

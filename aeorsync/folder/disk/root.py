@@ -8,7 +8,7 @@ a program may replace a directory with a symlink at any time. The result is a
     with root.folder("a/b") as folder:
         folder.fingerprint("c.txt")
 
-The folder may be *gone*. `check` compares the directory at its path with the open one, and
+The folder may be *gone*. `require_present` compares the directory at its path with the open one, and
 `identity` compares it with that of an earlier run. An unmounted disk is an error, not an empty
 folder. So is a backup that was copied over the open folder and has a different ID.
 
@@ -178,7 +178,7 @@ class SafeRoot:
                     self.id = replace(self.id, folder_id=mark or identity.assign_id(top, before))
         return self.id
 
-    def check(self) -> None:
+    def require_present(self) -> None:
         """Raise `RootGoneError` unless the folder is still at its path, and has its id."""
         with suppress(OSError):
             found = self.path.stat()

@@ -121,9 +121,9 @@ class Scan:
             RootGoneError: The folder no longer exists. Changes yielded earlier are invalid.
             UnavailableError: The folder itself or the ledger cannot be accessed.
         """
-        self._root.check()
+        self._root.require_present()
         yield from self._walk(self._top())
-        self._root.check()
+        self._root.require_present()
         self._flush()
 
     def some(self, paths: Iterable[str]) -> Iterator[LocalChange]:
@@ -131,7 +131,7 @@ class Scan:
 
         Raises the same errors as `all`.
         """
-        self._root.check()
+        self._root.require_present()
         done: set[str] = set()
         for path, named in sorted(self._folders_of(paths).items()):
             if not done.isdisjoint(local.path_and_ancestors(path)):
@@ -141,7 +141,7 @@ class Scan:
                 continue
             yield from self._walk(frame, named)
             done.update(local.join(path, name) for name in named)
-        self._root.check()
+        self._root.require_present()
         self._flush()
 
     def has_new_mode(self, synced: SyncedState | None, mode: int) -> bool:

@@ -78,10 +78,10 @@ def test_an_open_folder_may_lose_its_id_attribute_but_not_get_another_id(folder:
     with SafeRoot(folder, "0123abcd") as root:
         root.ensure_id()
         os.removexattr(folder, identity.ID_ATTRIBUTE)
-        root.check()
+        root.require_present()
         os.setxattr(folder, identity.ID_ATTRIBUTE, b"0" * 32)
         with pytest.raises(RootGoneError, match=r"not the folder it was.*sync forget"):
-            root.check()
+            root.require_present()
 
 
 @pytest.mark.usefixtures("stick")
@@ -89,19 +89,19 @@ def test_an_open_stick_is_refused_once_its_id_file_is_replaced_or_deleted(folder
     with SafeRoot(folder, "0123abcd") as root:
         root.ensure_id()
         with patch.object(os, "open", side_effect=OSError(errno.EMFILE, "too many open files")):
-            root.check()
+            root.require_present()
         (folder / ID_FILE).write_text("0" * 32)
         with pytest.raises(RootGoneError, match="not the folder it was"):
-            root.check()
+            root.require_present()
         (folder / ID_FILE).unlink()
         with pytest.raises(RootGoneError, match="not the folder it was"):
-            root.check()
+            root.require_present()
 
 
 def test_two_clients_that_open_a_new_folder_give_it_one_id(folder: Path) -> None:
     with SafeRoot(folder, "0123abcd") as first, SafeRoot(folder, "4567abcd") as second:
         assert first.ensure_id() == second.ensure_id()
-        first.check()
+        first.require_present()
 
 
 def test_a_copy_of_the_folder_is_refused_although_it_has_the_same_id(
