@@ -60,7 +60,7 @@ def save(root: SafeRoot, text: str) -> None:
 def every_change(root: SafeRoot, number: int) -> None:
     """Perform each file system operation that a sync can perform, once."""
     name = f"file{number % 7}"
-    with root.folder("a/b") as folder, translate_disk_errors("a/b"):
+    with root.open_directory("a/b") as folder, translate_disk_errors("a/b"):
         with closing(folder.create_staged_file()) as staged:
             staged.write(b"theirs")
             staged.set_times_and_mode(number, executable=True)
@@ -144,7 +144,7 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
         saves.append(f"mine {len(saves)}")
         save(root, saves[-1])
 
-    with meanwhile(edit), root.folder() as folder:
+    with meanwhile(edit), root.open_directory() as folder:
         for number in range(5 * ROUNDS):
             seen, text = folder.fingerprint("file"), None
             with suppress(OSError, EntryChangedError), open(folder.open("file")) as file:  # noqa: PTH123
@@ -182,7 +182,7 @@ def test_a_file_saved_during_a_replacement_race_is_kept(
 
     for name in ("rename_new", "exchange"):
         monkeypatch.setattr(rename, name, around(getattr(rename, name)))
-    with root.folder() as folder, suppress(EntryChangedError):
+    with root.open_directory() as folder, suppress(EntryChangedError):
         change(folder, verb, "file", folder.fingerprint("file"))
     assert sorted(texts(root.path).values()) == sorted(moments)
     assert texts(root.path)["file"] == moments[-1]

@@ -44,7 +44,7 @@ def main(path: Path, verb: str, last: int, *, saves: bool, swaps: bool) -> None:
     if not swaps:
         rename._renameat2 = None
     steps = Steps(last, path if saves else None)
-    with SafeRoot(path, "0123abcd").folder() as folder:
+    with SafeRoot(path, "0123abcd").open_directory() as folder:
         seen = folder.fingerprint("file")
         assert seen is not None
         for name in ("rename_new", "exchange", "replace"):

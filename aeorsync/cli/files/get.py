@@ -210,7 +210,7 @@ class _Downloader:
         to: Path,
     ) -> None:
         """Fetch one file of a folder."""
-        with root.folder(parent(inside)) as folder:
+        with root.open_directory(parent(inside)) as folder:
             # This path names the open folder itself, so no symlink above it is followed again.
             place = Path(f"/proc/self/fd/{folder.handle}", name(inside))
             await self._get(client, path, state, place, to / inside)

@@ -153,7 +153,7 @@ class TargetFolder:
             found = set()
             with (
                 suppress(ParentGoneError),
-                self._root.folder(folder) as here,
+                self._root.open_directory(folder) as here,
                 os.scandir(here.handle) as entries,
             ):
                 found.update(entry.name for entry in entries)
@@ -162,7 +162,7 @@ class TargetFolder:
 
     def _delete_stale_temp_files(self) -> None:
         """Delete temporary files of an earlier run that was killed, unless a run is active."""
-        with self._root.folder() as top:
+        with self._root.open_directory() as top:
             try:
                 # The lock is held until the folder is closed.
                 fcntl.flock(top.handle, fcntl.LOCK_EX | fcntl.LOCK_NB)

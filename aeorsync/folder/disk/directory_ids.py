@@ -30,7 +30,7 @@ _ROOT_ID_BITS: Final = 15
 
 def read_ids(root: SafeRoot, paths: Iterable[str]) -> dict[str, int]:
     """Return the IDs of the paths that are directories, if the disk can identify them."""
-    with root.folder() as top:
+    with root.open_directory() as top:
         prefix = _id_prefix(root, top.handle) << _DIRECTORY_ID_BITS
         hashes = ((path, _hash_directory_identity(root, top.handle, path)) for path in paths)
         return {path: prefix | one % (1 << _DIRECTORY_ID_BITS) for path, one in hashes if one}
@@ -74,7 +74,7 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
 
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
     """Store the ids that a released client did not, or that a restore made useless."""
-    with root.folder() as top:
+    with root.open_directory() as top:
         prefix = _id_prefix(root, top.handle)
     rows = ledger.select(
         "SELECT path, name FROM entries JOIN folders ON id = folder"

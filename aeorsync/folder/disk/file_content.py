@@ -170,7 +170,7 @@ class ParentDirectoryCache:
         self._close()
 
     def open_parent(self, path: str) -> Directory:
-        """Return the folder that holds a path, as `SafeRoot.folder`; valid until the next call."""
+        """Return the folder that holds a path, as `SafeRoot.open_directory`; valid until the next call."""
         parent = path.rpartition("/")[0]
         if self._folder is None or self._folder.path != parent:
             self._close()

@@ -138,7 +138,7 @@ class SafeRoot:
     @cached_property
     def has_modes(self) -> bool:
         """Whether the disk keeps permissions; others show every file as executable."""
-        with self.folder() as top:
+        with self.open_directory() as top:
             found = top.fingerprint(identity.ID_FILE)
             if found and found.kind is Kind.FILE and (found.executable or _supports_chmod(top)):
                 return not found.executable  # this file was created without that bit
@@ -160,7 +160,7 @@ class SafeRoot:
         kind = mounts.kind(self._handle)
         if mounts.is_linux(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
             return kind not in _FILESYSTEMS_WITHOUT_CTIME
-        with self.folder() as top, suppress(OSError), closing(top.create_staged_file()) as staged:
+        with self.open_directory() as top, suppress(OSError), closing(top.create_staged_file()) as staged:
             os.utime(staged.handle, ns=(_PROBE_MTIME_NS, _PROBE_MTIME_NS))
             seen = os.stat(staged.name, dir_fd=top.handle)
             return seen.st_ctime_ns != seen.st_mtime_ns
@@ -172,7 +172,7 @@ class SafeRoot:
             self._is_id_ensured = True
             if not self.id.folder_id:
                 before = "" if self._previous_id is None else self._previous_id.folder_id
-                with self.folder() as top:
+                with self.open_directory() as top:
                     # Another client of this folder may have given it an id since it was opened.
                     mark = "" if before else identity.read_folder_id(top.handle)
                     self.id = replace(self.id, folder_id=mark or identity.assign_id(top, before))
@@ -192,7 +192,7 @@ class SafeRoot:
         )
 
     @contextmanager
-    def folder(self, path: str = "") -> Iterator[Directory]:
+    def open_directory(self, path: str = "") -> Iterator[Directory]:
         """Hold a directory open during the block.
 
         Raises:
@@ -207,7 +207,7 @@ class SafeRoot:
     @contextmanager
     def open_parent(self, path: str) -> Iterator[tuple[Directory, str]]:
         """Hold the folder of a path open, and yield it with the name; errors as `translate_disk_errors`."""
-        with self.folder(local.parent(path)) as folder, translate_disk_errors(path):
+        with self.open_directory(local.parent(path)) as folder, translate_disk_errors(path):
             yield folder, local.name(path)
 
     def walk(self, path: str) -> FileDescriptor:
@@ -296,7 +296,7 @@ class SafeRoot:
 
     def fingerprint(self, path: str) -> local.Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
-        with suppress(ParentGoneError), self.folder(local.parent(path)) as folder:
+        with suppress(ParentGoneError), self.open_directory(local.parent(path)) as folder:
             return folder.fingerprint(local.name(path)) if path else local.FOLDER
         return None
 
@@ -384,7 +384,7 @@ class DiskClock:
         if self._root.is_network_share and (
             self._measured_at_ns is None or abs(now - self._measured_at_ns) > _CLOCK_OFFSET_TTL_NS
         ):
-            with suppress(AeorError, OSError), self._root.folder() as top:
+            with suppress(AeorError, OSError), self._root.open_directory() as top:
                 with closing(top.create_staged_file()) as staged:
                     dated = os.stat(staged.name, dir_fd=top.handle).st_mtime_ns
                 self._offset_ns = dated - self._clock.now_ns()

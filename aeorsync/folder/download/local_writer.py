@@ -144,7 +144,7 @@ class OpenDirectories:
             if not makes or not isinstance(error, FileNotFoundError):
                 raise
             for ancestor in sorted(local.path_and_ancestors(path)):
-                with self._root.folder(local.parent(ancestor)) as folder:
+                with self._root.open_directory(local.parent(ancestor)) as folder:
                     folder.make_folder(local.name(ancestor))
                     folder.sync()
             return self._root.walk(path)
@@ -152,7 +152,7 @@ class OpenDirectories:
     def _require_folders(self, path: str) -> None:
         """Raise `NoFolderError` if the path or an ancestor exists and is not a directory."""
         for ancestor in sorted(local.path_and_ancestors(path)):
-            with self._root.folder(local.parent(ancestor)) as folder:
+            with self._root.open_directory(local.parent(ancestor)) as folder:
                 found = folder.stat(local.name(ancestor))
             if found is None:
                 return

@@ -105,7 +105,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
     """Whether the reason for an exclusion is gone. False if that cannot be checked."""
     try:
         if kind == PRIVATE:
-            with root.folder(path) as folder:
+            with root.open_directory(path) as folder:
                 return not is_private(folder.handle)
         if kind in _KEY_FILES:
             return _holds_no_key(root, path)

@@ -84,7 +84,7 @@ class Placeholders:
             self._odd[folder] = frozenset()
             with (
                 suppress(AeorError),
-                self._root.folder(folder) as opened,
+                self._root.open_directory(folder) as opened,
                 translate_disk_errors(folder),
             ):
                 self._odd[folder] = names.list_misencoded_names(opened.handle)

@@ -330,7 +330,7 @@ def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge
     name, *known = (ledger.journal.generation or "").split(" ")
     if name != key:
         return RelativeAge.SAME  # nothing was synced since generations exist
-    with root.folder() as top:
+    with root.open_directory() as top:
         found = _read_generation(top.handle, key)
         attribute = identity.read_attribute(top.handle, _ATTRIBUTE + key)
     if found in known:
@@ -344,7 +344,7 @@ def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
     """Durably increment the generation of the folder and its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     last = known[-1] if name == key else ""
-    with root.folder() as top:
+    with root.open_directory() as top:
         count = max(_count(last), _count(_read_generation(top.handle, key))) + 1
         following = f"{count}-{randomness.token_hex(4)}"
         # After a crash between the two writes, both generations are accepted.

@@ -115,7 +115,7 @@ def plan_local(root: SafeRoot, ledger: Ledger, selection: Selection, plan: Plan)
     for path in sorted(directories, reverse=True):  # a directory comes after its contents
         deleted.remove(path)
         # An unreadable directory stays as it is; the scan reports it.
-        with suppress(AeorError), root.folder(path) as folder, translate_disk_errors(path):
+        with suppress(AeorError), root.open_directory(path) as folder, translate_disk_errors(path):
             found = listing.read(folder.handle)
             names = (*found.folders, *found.others, *found.broken)
             left = {local.join(path, name) for name in names} - deleted

@@ -147,7 +147,7 @@ def _seconds_to_wait(
         for path, fingerprint in entries.items()
     )
     changed = []
-    with context.root.folder() as root:
+    with context.root.open_directory() as root:
         for folder in folders:
             with suppress(OSError):
                 changed.append(os.stat(folder, dir_fd=root.handle, follow_symlinks=False))

@@ -356,13 +356,13 @@ class Selection:
 
     def _load_folder_rules(self, folder: str, above: Ignore | None) -> Ignore | None:
         if not folder:
-            with self._root.folder() as top:
+            with self._root.open_directory() as top:
                 return self._rules.with_file(top)
         name = local.name(folder)
         if above is None or above.ignores(name, is_folder=True):
             return None
         try:
-            with self._root.folder(folder) as held:
+            with self._root.open_directory(folder) as held:
                 if encryption.is_locked(held.handle) or above.is_private(held.handle):
                     return None
                 return above.enter(name, held)

@@ -19,7 +19,7 @@ def is_same_file(
     (old_path, before), (path, now) = old, new
     if before.inode != now.inode:
         return False
-    with root.folder() as top:
+    with root.open_directory() as top:
         born = birth_ns(top.handle, path)
     if born is not None:
         return born <= before.ctime_ns

@@ -195,7 +195,7 @@ class Scan:
         return known[folder]
 
     def _top(self) -> _Frame:
-        with self._root.folder() as top, translate_disk_errors(""):
+        with self._root.open_directory() as top, translate_disk_errors(""):
             rules = self._rules.with_file(top)
             return _Frame(Directory(top.settings, os.dup(top.handle), ""), rules)
 

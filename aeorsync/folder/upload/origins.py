@@ -109,7 +109,7 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, M
     moved: dict[str, MoveSource] = {}
     if not left:
         return moved
-    with root.folder() as top:
+    with root.open_directory() as top:
         for upload in files:
             source = left.get(upload.fingerprint.inode)
             if source is not None and _is_same_file(top.handle, upload, source.synced.fingerprint):

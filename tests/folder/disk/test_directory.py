@@ -27,7 +27,7 @@ from tests.support.folding import cut_ends, fold_case
 
 @pytest.fixture
 def folder(root: SafeRoot) -> Iterator[Directory]:
-    with root.folder() as top:
+    with root.open_directory() as top:
         yield top
 
 
@@ -86,7 +86,7 @@ def test_symlinks_are_never_followed(root: SafeRoot, folder: Directory, tmp_path
     (tmp_path / "outside/file").touch()
     (root.path / "link").symlink_to(tmp_path / "outside")
     (root.path / "to a file").symlink_to(tmp_path / "outside/file")
-    with pytest.raises(ParentGoneError), root.folder("link"):
+    with pytest.raises(ParentGoneError), root.open_directory("link"):
         pass
     for name in ("link", "to a file"):
         with pytest.raises(EntryChangedError):
@@ -135,7 +135,7 @@ def test_symlinks_are_placed_and_moved_and_only_empty_directories_are_removed(
         placed = folder.install_staged(staged, "link", None)
     assert placed.mtime_ns == 5
     folder.make_folder("a")
-    with root.folder("a") as below:
+    with root.open_directory("a") as below:
         folder.move("link", below, "moved", placed)
         assert not folder.remove_folder("a")
         assert below.read_link("moved") == "/nowhere"
@@ -154,7 +154,7 @@ def test_a_move_does_not_overwrite_an_existing_file(root: SafeRoot, folder: Dire
 
 def test_nothing_is_put_in_a_folder_that_was_moved_away(root: SafeRoot, tmp_path: Path) -> None:
     (root.path / "a").mkdir()
-    with root.folder("a") as folder:
+    with root.open_directory("a") as folder:
         (root.path / "a").rename(tmp_path / "away")
         (root.path / "a").mkdir()
         with pytest.raises(EntryChangedError):
@@ -170,7 +170,7 @@ def test_names_that_collide_on_a_case_insensitive_disk_are_reported(
     (root.path / "README").write_text("mine")
     (root.path / "Docs").mkdir()
     fold_case(monkeypatch)
-    with root.folder() as folder:
+    with root.open_directory() as folder:
         for expected in (None, folder.fingerprint("readme")):
             with pytest.raises(NameCollisionError, match="readme"):
                 put(folder, "readme", expected)
@@ -188,7 +188,7 @@ def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
 ) -> None:
     """Otherwise FAT would rename ``Inc.`` to ``Inc`` on all machines."""
     cut_ends(monkeypatch)
-    with root.folder() as folder:
+    with root.open_directory() as folder:
         for name in ("x" * 300, "Inc."):
             with pytest.raises(BadNameError), translate_disk_errors(name):
                 folder.make_folder(name)
@@ -228,7 +228,7 @@ def test_reading_a_file_leaves_its_access_time(root: SafeRoot, folder: Directory
 def test_a_directory_is_listed_from_its_start_regardless_of_its_offset(root: SafeRoot) -> None:
     """sshfs cannot rewind a directory, so the second scan reported all files as deleted."""
     (root.path / "file").write_text("x")
-    with root.folder() as folder:
+    with root.open_directory() as folder:
         os.lseek(folder.handle, 0, os.SEEK_END)
         assert [entry.name for entry in entries(folder.handle)] == ["file"]
 

@@ -125,7 +125,7 @@ def test_the_id_file_is_not_synced(world: World) -> None:
     assert [found.path for found in scan.all()] == ["sub"]
     assert scan.temps == []
     # A copied ID file must not prevent the removal of a remotely deleted directory.
-    with world.root.folder() as folder:
+    with world.root.open_directory() as folder:
         assert folder.remove_folder("sub")
 
 
