@@ -161,14 +161,14 @@ def test_remote_changes_in_an_unreadable_directory_wait_while_others_sync(
     a.make("closed/new", "open/new")
     a.delete("closed/old")
     a.sync()
-    walk = SafeRoot.walk
+    walk = SafeRoot.open_descriptor
 
     def refuse(root: SafeRoot, path: str) -> int:
         if path.startswith("closed"):
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
         return walk(root, path)
 
-    with patch.object(SafeRoot, "walk", refuse):
+    with patch.object(SafeRoot, "open_descriptor", refuse):
         b.sync()
     assert b.held == ["closed/old", "open/new"]
     assert not b.sync().problems

@@ -200,7 +200,7 @@ class SafeRoot:
             DiskError: The file system reported an error.
         """
         with translate_disk_errors(path):
-            handle = self.walk(path)
+            handle = self.open_descriptor(path)
         with handle:
             yield Directory(self.settings, handle, path)
 
@@ -210,7 +210,7 @@ class SafeRoot:
         with self.open_directory(local.parent(path)) as folder, translate_disk_errors(path):
             yield folder, local.name(path)
 
-    def walk(self, path: str) -> FileDescriptor:
+    def open_descriptor(self, path: str) -> FileDescriptor:
         """Open a folder; the caller closes it."""
         handle = os.dup(self._handle)
         for component in path.split("/") if path else ():
@@ -239,7 +239,7 @@ class SafeRoot:
         # This runs for each installed file, so let the kernel resolve the path if it can.
         quick = beneath.open_folder(self._handle, path)
         try:
-            handle = self.walk(path) if quick is None else FileDescriptor(quick)
+            handle = self.open_descriptor(path) if quick is None else FileDescriptor(quick)
         except OSError:
             return False
         with handle:
@@ -254,7 +254,7 @@ class SafeRoot:
 
     def is_on_other_device(self, path: str) -> bool:
         """Whether a folder is on another file system than the root."""
-        with suppress(OSError), self.walk(path) as handle:
+        with suppress(OSError), self.open_descriptor(path) as handle:
             return os.fstat(handle).st_dev != self.settings.device
         return False
 

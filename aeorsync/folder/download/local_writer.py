@@ -138,7 +138,7 @@ class OpenDirectories:
 
     def _walk(self, path: str, *, makes: bool) -> int:
         try:
-            return self._root.walk(path)
+            return self._root.open_descriptor(path)
         except OSError as error:
             self._require_folders(path)
             if not makes or not isinstance(error, FileNotFoundError):
@@ -147,7 +147,7 @@ class OpenDirectories:
                 with self._root.open_directory(local.parent(ancestor)) as folder:
                     folder.make_folder(local.name(ancestor))
                     folder.sync()
-            return self._root.walk(path)
+            return self._root.open_descriptor(path)
 
     def _require_folders(self, path: str) -> None:
         """Raise `NoFolderError` if the path or an ancestor exists and is not a directory."""

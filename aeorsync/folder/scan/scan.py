@@ -236,7 +236,7 @@ class Scan:
         path = local.join(frame.folder.path, name)
         try:
             if frame.folder.handle < 0:
-                handle: int = self._root.walk(path)
+                handle: int = self._root.open_descriptor(path)
             else:
                 handle = os.open(name, OPEN_DIRECTORY_FLAGS, dir_fd=frame.folder.handle)
         except OSError as error:

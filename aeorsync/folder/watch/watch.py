@@ -243,7 +243,7 @@ class InotifyFeed:
             if path and self._skip(path, is_folder=True):
                 continue
             try:
-                with self._root.walk(path) as handle:
+                with self._root.open_descriptor(path) as handle:
                     left += [local.join(path, name) for name in self._add_one(handle, path)]
             except OSError as error:
                 # Otherwise the folder is gone or unreadable, and an event tells when that changes.

@@ -113,14 +113,14 @@ async def test_only_directories_that_move_out_of_the_folder_stop_being_watched(
 async def test_a_directory_is_watched_once_it_becomes_readable(root: SafeRoot) -> None:
     write(root, "closed/deep/file")
     (root.path / "closed").chmod(0)
-    walk = SafeRoot.walk
+    walk = SafeRoot.open_descriptor
 
     def as_a_user(root: SafeRoot, path: str) -> int:
         if path and not (root.path / path).stat().st_mode & 0o400:
             raise PermissionError(errno.EACCES, "Permission denied")
         return walk(root, path)
 
-    with patch.object(SafeRoot, "walk", as_a_user):
+    with patch.object(SafeRoot, "open_descriptor", as_a_user):
         async with watching(root) as watch:
             (root.path / "closed").chmod(0o755)
             await told(watch, "closed")
