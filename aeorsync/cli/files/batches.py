@@ -155,7 +155,10 @@ class BatchTransfer:
     def _delete_partial_files(self, ledger: Ledger) -> None:
         """Delete partly fetched files: without the ledger, no later run can continue them."""
         for part in ledger.parts():
-            with suppress(AeorError, OSError), self._root.open_directory(parent(part.path)) as folder:
+            with (
+                suppress(AeorError, OSError),
+                self._root.open_directory(parent(part.path)) as folder,
+            ):
                 os.unlink(part.temp, dir_fd=folder.handle)
 
     def _handle_event(self, event: Event) -> None:

@@ -352,7 +352,9 @@ class Directory:
         found = os.stat(name, dir_fd=self.handle, follow_symlinks=False)
         return StagedFile(self.handle, name, -1, local.inode(found), self.settings.mode)
 
-    def install_staged(self, staged: StagedFile, name: str, expected: Fingerprint | None) -> Fingerprint:
+    def install_staged(
+        self, staged: StagedFile, name: str, expected: Fingerprint | None
+    ) -> Fingerprint:
         """Rename a staged entry over the ``expected`` one, and return its fingerprint.
 
         Raises:

@@ -175,7 +175,9 @@ class ParentDirectoryCache:
         if self._folder is None or self._folder.path != parent:
             self._close()
             with translate_disk_errors(parent):
-                self._folder = Directory(self._root.settings, self._root.open_descriptor(parent), parent)
+                self._folder = Directory(
+                    self._root.settings, self._root.open_descriptor(parent), parent
+                )
         return self._folder
 
     def _close(self) -> None:

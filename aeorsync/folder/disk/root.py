@@ -8,8 +8,8 @@ a program may replace a directory with a symlink at any time. The result is a
     with root.folder("a/b") as folder:
         folder.fingerprint("c.txt")
 
-The folder may be *gone*. `require_present` compares the directory at its path with the open one, and
-`identity` compares it with that of an earlier run. An unmounted disk is an error, not an empty
+The folder may be *gone*. `require_present` compares the directory at its path with the open one,
+and `identity` compares it with that of an earlier run. An unmounted disk is an error, not an empty
 folder. So is a backup that was copied over the open folder and has a different ID.
 
 A file whose timestamps, size and inode stay the same is assumed to be unchanged. That needs two
@@ -160,7 +160,11 @@ class SafeRoot:
         kind = mounts.kind(self._handle)
         if mounts.is_linux(kind) or kind in _FILESYSTEMS_WITHOUT_CTIME:
             return kind not in _FILESYSTEMS_WITHOUT_CTIME
-        with self.open_directory() as top, suppress(OSError), closing(top.create_staged_file()) as staged:
+        with (
+            self.open_directory() as top,
+            suppress(OSError),
+            closing(top.create_staged_file()) as staged,
+        ):
             os.utime(staged.handle, ns=(_PROBE_MTIME_NS, _PROBE_MTIME_NS))
             seen = os.stat(staged.name, dir_fd=top.handle)
             return seen.st_ctime_ns != seen.st_mtime_ns
@@ -262,7 +266,7 @@ class SafeRoot:
         """Whether anything is at a path."""
         return self._stat(path) is not None
 
-    def size(self, path: str) -> int | None:
+    def file_size(self, path: str) -> int | None:
         """Return the size of a file; None for anything else, and for nothing."""
         found = self._stat(path)
         return found.st_size if found and stat.S_ISREG(found.st_mode) else None

@@ -115,7 +115,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
 
 
 def _holds_no_key(root: SafeRoot, path: str) -> bool:
-    size = root.size(path)
+    size = root.file_size(path)
     with root.open_parent(path) as (folder, name):
         if size is None:
             return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER

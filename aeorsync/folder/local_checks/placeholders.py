@@ -49,7 +49,7 @@ class Placeholders:
             return False  # the download reports the invalid name
         if may_be_one:
             remote_size = state.size if state is not None and state.kind == Kind.FILE else None
-            sizes = (self._root.size(path), remote_size)
+            sizes = (self._root.file_size(path), remote_size)
             if any(
                 size is not None and program_files.is_placeholder(name, size) for size in sizes
             ):
@@ -73,7 +73,7 @@ class Placeholders:
         if self._root.exists(path):
             return False
         for name in program_files.placeholder_names(local.name(path)):
-            size = self._root.size(local.join(local.parent(path), name))
+            size = self._root.file_size(local.join(local.parent(path), name))
             if size is not None and program_files.is_placeholder(name, size):
                 return True
         return not path.isascii() and self._is_in_another_encoding(path)

@@ -240,7 +240,7 @@ class _RepositoryMerge:
         texts = dict.fromkeys(names, "")
         for name in texts:
             path = self._prefix + name
-            size = self._context.root.size(path) or 0
+            size = self._context.root.file_size(path) or 0
             if size > _MAX_READ_BYTES:
                 raise DiskError(f"{name} is too large")
             if size:

@@ -155,7 +155,7 @@ class WithheldFinder:
         for path in self._unread - {""}:
             if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
                 # Nobody knows what an unreadable directory contains, so all of it is withheld.
-                is_file = self._context.root.size(path) is not None
+                is_file = self._context.root.file_size(path) is not None
                 outermost.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
         return {path for path in outermost if path is not None}
 
@@ -210,7 +210,7 @@ class WithheldFinder:
                 continue
             parent = local.parent(path)
             if (
-                rules.outermost_ignored(path, is_folder=context.root.size(path) is None)
+                rules.outermost_ignored(path, is_folder=context.root.file_size(path) is None)
                 or context.ledger.synced_state(path) is not None
                 or (parent and not context.root.exists(parent))
             ):

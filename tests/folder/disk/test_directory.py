@@ -240,7 +240,9 @@ def test_changing_metadata_does_not_affect_other_hard_links_of_a_file(
     photo.write_bytes(bytes(range(256)) * 5000)
     backup.hardlink_to(photo)
     before = backup.stat()
-    now = folder.set_times_and_mode("photo", folder.fingerprint("photo"), 5_000_000_000, executable=True)
+    now = folder.set_times_and_mode(
+        "photo", folder.fingerprint("photo"), 5_000_000_000, executable=True
+    )
     assert now == folder.fingerprint("photo")
     assert (photo.stat().st_mtime_ns, photo.stat().st_mode & 0o777) == (5_000_000_000, 0o755)
     assert (backup.stat().st_mtime_ns, backup.stat().st_mode) == (
