@@ -242,7 +242,10 @@ class Directory:
             return found and LocalMetadata(found.st_mode & 0o777, found.st_uid, found.st_gid)
 
     def open(self, name: str) -> FileDescriptor:
-        """Open a file for reading; the caller closes it. `EntryChangedError` if it is not a file."""
+        """Open a file for reading, or raise `EntryChangedError` if it is not a file.
+
+        The caller closes the file.
+        """
         try:
             handle = open_to_read(name, self.handle)
         except OSError as error:

@@ -77,7 +77,10 @@ class RootId(msgspec.Struct, frozen=True):
         return f"{self.inode}:{self.filesystem_id}"
 
     def matches_folder(self, folder: int, found: "RootId") -> bool:
-        """Whether an open folder, whose identity is ``found``, is this one; see the top."""
+        """Whether an open folder with the identity ``found`` is this folder.
+
+        See the table in the module docstring.
+        """
         is_as_before = (self.inode, self.filesystem_id) == (found.inode, found.filesystem_id)
         if not self.folder_id:
             return is_as_before

@@ -210,7 +210,10 @@ class SafeRoot:
 
     @contextmanager
     def open_parent(self, path: str) -> Iterator[tuple[Directory, str]]:
-        """Hold the folder of a path open, and yield it with the name; errors as `translate_disk_errors`."""
+        """Hold a path's parent directory open, and yield it with the path's name.
+
+        Errors are converted by `translate_disk_errors`.
+        """
         with self.open_directory(local.parent(path)) as folder, translate_disk_errors(path):
             yield folder, local.name(path)
 

@@ -179,7 +179,7 @@ class _Download:
         await bridge.run_shielded(self._close)
 
     async def _fetch_piece(self, ids: list[bytes]) -> _Parts:
-        """Return the bytes of some chunks; several pieces are checked and decrypted at once."""
+        """Return the data of some chunks. Several pieces are verified and decrypted at once."""
         context, on_disk = self.context, self._on_disk
         chunks = await fetch_chunks(context, ids, on_disk, self._bases)
         # Fetch the chunks that were expected on the disk but are no longer there.

@@ -72,7 +72,7 @@ def should_fsync_each(root: SafeRoot, count: int) -> bool:
 
 
 class NoFolderError(ConflictError):
-    """One side has a folder and the other side something else; both are kept."""
+    """One side has a directory and the other side has something else. Both are kept."""
 
 
 class Step(Protocol):
@@ -100,11 +100,11 @@ class OpenDirectories:
     def parent_of(self, path: str, *, makes: bool = True) -> Directory:
         """Return the parent directory of a path, creating it if it does not exist.
 
-        Without ``makes`` it is not created, as for an entry that is deleted or moved away.
+        Without ``create`` it is not created, as for an entry that is deleted or moved away.
 
         Raises:
-            NoFolderError: An ancestor is not a directory.
-            LostError: An ancestor does not exist.
+            NotADirectoryConflictError: An ancestor is not a directory.
+            ParentGoneError: An ancestor does not exist.
             DiskError: The file system reported an error.
         """
         parent = path.rpartition("/")[0]
@@ -411,8 +411,9 @@ class LocalWriter:
         self, fingerprint: Fingerprint, download: Download, chunks: bytes
     ) -> SyncedState:
         """Return the synced state of an entry that was just installed."""
-        # A program that writes to the file changes its mtime. So the file is racy only when the
-        # mtime is too recent; the ctime, which the placing itself changed, does not count.
+        # A program that writes to the file changes its mtime. The file is therefore racy only if
+        # the mtime is too recent. The ctime does not count, because the installation itself
+        # changed it.
         is_racy = local.is_recent_timestamp(fingerprint.mtime_ns, self._clock.now_ns())
         remote_state, permissions = download.remote, download.remote.permissions(download.synced)
         return SyncedState(
@@ -444,9 +445,9 @@ class DownloadBatch:
     """A batch of downloaded files to install. For one thread at a time.
 
     Attributes:
-        are_few: Whether each file is fsynced individually. Otherwise the caller syncs them all
-            between `stage` and `place`, and again before anything is recorded.
-        lacking: Files with missing or damaged chunks.
+        fsyncs_each: Whether each file is fsynced individually. Otherwise the caller syncs them all
+            between `write_temp_files` and `install`, and again before anything is recorded.
+        incomplete: Files with missing or damaged chunks.
     """
 
     def __init__(
@@ -486,7 +487,7 @@ class DownloadBatch:
                 self._placer.report_failure(download.path, error)
 
     def close(self) -> None:
-        """Delete the files that were not placed, and close the folders."""
+        """Delete the files that were not installed, and close the directories."""
         for _, file, _ in self._ready:
             file.close()
         self._ready.clear()
@@ -537,7 +538,7 @@ def _assemble(download: Download, sources: ChunkReader) -> tuple[bytes, bytes]:
 
 
 def set_metadata(folder: Directory, download: Download, file: StagedFile) -> None:
-    """Set the times and the mode of a file before it is put in its place."""
+    """Set the times and the mode of a staged file before it is installed."""
     like = None
     if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
         like = folder.read_metadata(local.name(download.path))

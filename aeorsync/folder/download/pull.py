@@ -184,7 +184,7 @@ class _Pull:
         try:
             await task_group(*(work() for _ in range(MAX_CONCURRENT_PIECES)))
         finally:
-            # Also after a failure or a cancel: what was placed has to be recorded.
+            # Record the installed files even after a failure or a cancellation.
             if self._placed:
                 await self._sync_placed()
         for step in self._large:
@@ -281,13 +281,13 @@ class _Pull:
             await self._record_writing(writing)
             return
         await self._sync_placed()
-        # From here on it counts as placed, also if a cancel interrupts the next lines.
+        # From here on the batch counts as installed, even if the next lines are cancelled.
         self._placed.append(writing)
         await bridge.run(writing.place)
         await bridge.run_shielded(writing.close)
 
     async def _sync_placed(self) -> None:
-        """Make staged bytes and the names of placed files durable, then record these files."""
+        """Make staged data and the names of installed files durable, then record those files."""
         await bridge.run(self._context.root.sync)
         while self._placed:
             await self._record_writing(self._placed.pop())
@@ -298,7 +298,7 @@ class _Pull:
         await self._record(downloads, writing.state_updates)
 
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
-        """Return the files for which the disk has room; report the others."""
+        """Return the files that fit into the free space, and report the others."""
         with suppress(DiskError):
             self._context.root.require_free_space("", sum(step.remote.size for step in batch))
             return batch

@@ -55,13 +55,13 @@ class Heartbeat:
         self._is_dismissed = False
 
     def is_dismissed(self) -> bool:
-        """Whether `dismiss` was called for the record. It cannot be claimed any more then."""
+        """Whether `dismiss_watchers` was called for the record, which then cannot be claimed."""
         with suppress(OSError):
             self._is_dismissed |= os.fstat(self._handle).st_size > self._size
         return self._is_dismissed
 
     def claim(self, record: Path) -> bool:
-        """Become responsible for a record; False if another client is, or there is no record."""
+        """Become responsible for a record. Return False if it is missing or already claimed."""
         if not (self._open(record) and self._lock(_RESPONSIBLE)):
             return False
         self._unlock(_STANDBY, 1)
@@ -75,7 +75,7 @@ class Heartbeat:
             self._unlock(_RESPONSIBLE, 1)
 
     def beat(self, *, is_current: bool) -> None:
-        """Show that the responsible client responds. If its note is outdated, show it as hung."""
+        """Signal that the client is responding, or that it is hung if its status is outdated."""
         seconds = int(SystemClock().monotonic())
         if not is_current:
             self._lock(_FIRST_SECOND)
@@ -115,7 +115,7 @@ class Heartbeat:
 
 
 def dismiss(record: Path) -> None:
-    """Tell all clients that wait for the folder of a record not to open it again."""
+    """Tell all clients that are waiting for a record's folder not to open it again."""
     with suppress(FileNotFoundError):
         os.truncate(record / FILE, (record / FILE).stat().st_size + 1)
 

@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 _GONE: Final = "gone "
 _ALL_GONE: Final = _GONE, "gone!"
-"""All names of tombstones lie between these: "!" is the character after the blank."""
+"""All tombstone names lie between these two, because "!" is the character after the space."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _KEPT_DAYS: Final = 60
 """A node that was away for longer does not simply rejoin its cluster."""
@@ -85,7 +85,7 @@ class _RecordCache:
             return self._read()[kind].get(key)
 
     def all(self, kind: str) -> dict[str, str]:
-        """Return the notes of a kind, sorted by what follows in their names."""
+        """Return the records of one kind, sorted by key."""
         with self._file.lock:
             return dict(sorted(self._read()[kind].items()))
 
@@ -94,7 +94,7 @@ class _RecordCache:
             return len(self._read()[kind])
 
     def write(self, kind: str, texts: Mapping[str, str | None]) -> None:
-        """Write notes; None removes one. Where nothing changes, nothing is written."""
+        """Write the records that have changed. None removes a record."""
         with self._file.lock:
             known = self._read()[kind]
             changed = [(key, text) for key, text in texts.items() if known.get(key) != text]
@@ -112,7 +112,7 @@ class _RecordCache:
                         known[key] = text
 
     def _read(self) -> defaultdict[str, dict[str, str]]:
-        """Return what is in memory, if that is right; else read it again."""
+        """Return the cached records, reloading them if they are outdated."""
         if self._cache_epoch != self._file.cache_epoch:
             self._known.clear()
             for name, text in self._file.select(
@@ -127,7 +127,7 @@ class _RecordCache:
 
 
 def _split_kind_and_key(name: str) -> tuple[str, str]:
-    """Return the kind of a note with its blank, and what follows."""
+    """Split a record's name into its kind, including the space, and its key."""
     kind, blank, key = name.partition(" ")
     return kind + blank, key
 
@@ -174,29 +174,29 @@ class PathRecords(Generic[T]):
         }
 
     def update(self, values: Mapping[str, T | None]) -> None:
-        """Note the values of some paths; None removes one."""
+        """Store the values of the given paths. None removes a value."""
         texts = {
             path: None if one is None else self._form.encode(one) for path, one in values.items()
         }
         self._texts.write(self._kind, texts)
 
     def remove(self, paths: Iterable[str]) -> None:
-        """Remove the notes of some paths."""
+        """Remove the records of the given paths."""
         self._texts.write(self._kind, dict.fromkeys(paths))
 
     def clear(self) -> None:
-        """Remove all notes of this kind."""
+        """Remove all records of this kind."""
         self.remove(self._texts.all(self._kind))
 
 
 class Tombstones:
-    """Versions that both sides have deleted, for `_KEPT_DAYS`.
+    """The versions that both sides have deleted, kept for `_TOMBSTONE_RETENTION_DAYS`.
 
-    A node that has not heard of a deletion yet, or was restored from an older copy, still shows
-    the deleted file. By the tombstone the client can ask the server whether it knows that the
+    A node that has not received a deletion yet, or was restored from an older backup, still lists
+    the deleted file. With the tombstone, the client can ask the server whether it knows that the
     version was deleted (`observe.unseen`). A newer version is downloaded like any other.
 
-    They may be many, so they stay on the disk.
+    Tombstones can be numerous, so they are not cached in memory.
     """
 
     def __init__(self, file: LedgerFile, texts: _RecordCache) -> None:
@@ -246,16 +246,16 @@ class Tombstones:
                 self._texts.write("graves ", {"swept": str(day)})
 
     def paths(self) -> list[str]:
-        """Return all paths that have one; that of a folder ends with a slash."""
+        """Return all paths that have a tombstone. A directory's path ends with a slash."""
         rows = self._file.select("SELECT name FROM notes WHERE name >= ? AND name < ?", _ALL_GONE)
         return [name.removeprefix(_GONE) for (name,) in rows]
 
     def remove(self, paths: Iterable[str]) -> None:
-        """Delete those of some `paths`."""
+        """Delete the tombstones of the given paths, in the form that `paths` returns."""
         self._file.write("DELETE FROM notes WHERE name = ?", [(_GONE + path,) for path in paths])
 
     def clear(self) -> None:
-        """Delete all of them."""
+        """Delete all tombstones."""
         self._file.write("DELETE FROM notes WHERE name >= ? AND name < ?", [_ALL_GONE])
 
 
@@ -323,7 +323,7 @@ class Journal:
     deletions = NamedRecord("deletions", TEXT)
     """Which directions of deletions were synced (`local_checks.state_reset`)."""
     limit = NamedRecord("limit", TEXT)
-    """Its `DeleteLimit`; raising that for a single run is a confirmation."""
+    """The `DeleteLimit` of the last pass. Raising it for a single run counts as a confirmation."""
     fresh_start = NamedRecord("fresh-start", NUMBER)
     """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in
     milliseconds since the Unix epoch after which a written file is not a stale copy."""

@@ -305,7 +305,7 @@ class Ledger(LedgerFile):
         self.write(text, [(part.path, part.temp, part.content)])
 
     def end_part(self, path: str) -> None:
-        """Forget a download that is complete or was given up."""
+        """Forget a download that is complete or was abandoned."""
         self.write("DELETE FROM partials WHERE path = ?", [(path,)])
 
     def parts(self) -> list[PartialDownload]:
@@ -325,9 +325,9 @@ class Ledger(LedgerFile):
             self._read_at = self.cache_epoch
 
     def _folder(self, path: str, *, make: bool = False) -> int:
-        """Return the number of a folder; -1 when it has none.
+        """Return the ID of a directory, or -1 if it has none.
 
-        With ``make``, give it a number if it has none, and remove its ``listing_digest`` digest.
+        With ``create``, assign an ID if necessary and clear the directory's listing digest.
         """
         with self.lock:
             self._refresh()
@@ -368,7 +368,7 @@ class Ledger(LedgerFile):
 def _columns(entry: SyncedState) -> tuple[object, ...]:
     """Return the columns of a path, after folder and name."""
     kind, size, disk_mtime, ctime, inode, executable = entry.fingerprint
-    # SQLite takes plain numbers at once, and asks about members of an enum and booleans.
+    # SQLite binds plain integers directly, but looks up an adapter for enums and booleans.
     fingerprint = int(kind), size, disk_mtime, ctime, inode, int(executable), int(entry.is_racy)
     return *fingerprint, entry.mtime_ns, entry.content, entry.base, entry.version, entry.chunks
 

@@ -51,7 +51,7 @@ class RecentChanges:
         return Addition(*rows[0]) if rows else None
 
     def born_ms(self, path: str) -> int:
-        """Return when a file was born."""
+        """Return when a file first came into the folder, or 0 if that was over a day ago."""
         addition = self.addition(path)
         return 0 if addition is None else addition.born_ms
 
@@ -79,7 +79,7 @@ class RecentChanges:
         self.forget_deletions(row[0] for row in rows)
 
     def record_births(self, born_ms: Mapping[str, int]) -> None:
-        """Store when files were born that were added by a rename."""
+        """Store the original creation times of files that were added by a rename."""
         text = "UPDATE recent_additions SET born = ?2 WHERE path = ?1"
         self._file.write(text, born_ms.items())
 

@@ -68,7 +68,7 @@ class StoredProblem(msgspec.Struct, frozen=True):
 
 
 class DelayedPath(msgspec.Struct, frozen=True):
-    """A path that is on its way, or that a program is writing to; see `events.Late`."""
+    """A path that is being transferred, or that a program is writing. See `events.Late`."""
 
     path: str
     why: str
@@ -151,13 +151,13 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
         return url == self.url or url in self.addresses
 
     def without_failure(self) -> "StatusRecord":
-        """Return the note without its reason for being offline or stopped."""
+        """Return the status without its reason for being offline or stopped."""
         return msgspec.structs.replace(
             self, reason="", exit_code=0, offline_since=0, cause="", since=0
         )
 
     def with_address(self, url: str, cluster: str) -> "StatusRecord":
-        """Return the note with the address by which the server is reached now."""
+        """Return the status with the address at which the server is reached now."""
         others = [one for one in (self.url, *self.addresses) if one != url][:_MAX_ADDRESSES]
         name = cluster or self.cluster
         return msgspec.structs.replace(
@@ -200,7 +200,7 @@ class FolderRecord:
                 raise
 
     def _overwrite(self, note: StatusRecord) -> bool:
-        """Write as much of a note as fits over the last one; False if that is too small."""
+        """Overwrite the status file in place. Return False if the status does not fit."""
         with (self.folder / _NOTE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
             listed = MAX_LISTED
@@ -208,7 +208,7 @@ class FolderRecord:
                 if not listed:
                     return False
                 listed //= 2
-            # Blanks cover the rest of the last note, so that no reader finds a part of it.
+            # Spaces overwrite the rest of the old status, so that no reader sees a part of it.
             file.write(data.ljust(last.st_size))
         return True
 
@@ -256,7 +256,7 @@ class FolderRecord:
 
 
 def _encode_truncated_status(note: StatusRecord, listed: int) -> bytes:
-    """Return a note with at most so many entries in each of its lists."""
+    """Encode a status with at most ``listed`` entries in each of its lists."""
     lists = {name: getattr(note, name)[:listed] for name in ("late", "conflicts", "problems")}
     return msgspec.json.encode(msgspec.structs.replace(note, **lists))
 
@@ -308,7 +308,7 @@ class FolderRegistry:
                     record.forget()
 
     def all(self) -> list[tuple[FolderRecord, StatusRecord]]:
-        """Return every record that has a note, ordered by folder."""
+        """Return every record that has a status file, ordered by folder."""
         try:
             records = [FolderRecord(folder) for folder in self._home.iterdir()]
         except OSError as error:

@@ -210,17 +210,17 @@ class SyncedState(msgspec.Struct, frozen=True):
 
 
 class ConflictCopy(msgspec.Struct, frozen=True):
-    """A conflict copy: a losing version of a path, shown as a file beside it.
+    """A conflict copy: a losing version of a path, stored as a file beside it.
 
-    The server knows nothing of that file.
+    The server does not know about that file.
 
     Attributes:
-        path: The path whose version it is.
-        version: Id of the version on the server.
-        etag: ETag of just that version, with its quotes.
-        content: Hash of the version's bytes, or target of a symlink.
-        fingerprint: How the file looked when it was written; `UNKNOWN_FINGERPRINT` when it is
-            about to be.
+        path: The path that has the conflict.
+        version: ID of the version on the server.
+        etag: The quoted ETag of this version alone.
+        content: Hash of the version's data, or target of a symlink.
+        fingerprint: The file's fingerprint when it was written, or `UNKNOWN_FINGERPRINT` if it is
+            about to be written.
     """
 
     path: str

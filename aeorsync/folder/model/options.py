@@ -66,7 +66,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
 
 
 class RestoreStep(Enum):
-    """What a pass does for ``aeorsync restore``; see `folder.plan.restoring`."""
+    """The step of ``aeorsync restore`` that a pass performs. See `folder.plan.restoring`."""
 
     COMPARE = auto()
     SAVE = auto()

@@ -273,7 +273,7 @@ def is_folder(entry: RemoteState | SyncedState | Fingerprint | None) -> bool:
 
 
 def state_of(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
-    """Return what the server shows of a file or a symlink."""
+    """Return the remote state of a file or symlink in a diff."""
     return _file_to_state(entry) if isinstance(entry, sync.FileAdded) else _symlink_to_state(entry)
 
 
