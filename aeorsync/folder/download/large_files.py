@@ -164,7 +164,7 @@ class _Download:
         """
         writing = self._writing
         if writing is None or writing.file.handle < 0:
-            raise StaleError("it is fetched again")
+            raise StaleError("it will be downloaded again")
         file, folder = writing.file, self._folders.parent_of(step.path)
         with translate_disk_errors(step.path):
             set_metadata(folder, step, file)

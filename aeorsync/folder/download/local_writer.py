@@ -241,7 +241,7 @@ class LocalWriter:
         def touch(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder = folders.parent_of(download.path)
             if download.fingerprint is None or download.local_content is None:
-                raise StaleError("it is not there any more")
+                raise StaleError("it no longer exists")
             return {
                 download.path: self._touch(
                     folder,
@@ -272,7 +272,7 @@ class LocalWriter:
             old.move(local.name(source.path), new, name, source.fingerprint)
             fingerprint = new.fingerprint(name)
             if fingerprint is None:
-                raise StaleError("it is not there any more")
+                raise StaleError("it no longer exists")
             is_touched = (fingerprint.mtime_ns, fingerprint.executable) != (
                 remote_state.mtime_ns,
                 remote_state.executable,
