@@ -131,9 +131,9 @@ class _Download:
     async def transfer_piece(self) -> bool:
         """Fetch and write the next piece; return False when none is left."""
         async with self._lock:
-            writing = self._writing
-            if writing is None:
-                writing = await bridge.run(self._begin)
+            partial_file = self._writing
+            if partial_file is None:
+                partial_file = await bridge.run(self._begin)
             async with self._order:
                 await self._order.wait_for(
                     lambda: self._is_broken or self._begun - self._written < MAX_BUFFERED_PIECES
@@ -145,7 +145,7 @@ class _Download:
         if not ids or self._is_broken:
             return False
         try:
-            await self._append(writing, number, await self._fetch_piece(ids))
+            await self._append(partial_file, number, await self._fetch_piece(ids))
         except BaseException:
             async with self._order:
                 self._is_broken = True
@@ -157,20 +157,20 @@ class _Download:
         """Verify the file's hash and make the file durable."""
         await bridge.run(self._check)
 
-    def place(self, placer: LocalWriter, step: Download) -> SyncedState:
+    def place(self, writer: LocalWriter, step: Download) -> SyncedState:
         """Rename the file into place. Blocking.
 
         ``step`` gives the target state of the path, whose content must be that of this file.
         """
-        writing = self._writing
-        if writing is None or writing.file.handle < 0:
+        partial_file = self._writing
+        if partial_file is None or partial_file.file.handle < 0:
             raise StaleError("it will be downloaded again")
-        file, folder = writing.file, self._folders.parent_of(step.path)
+        file, folder = partial_file.file, self._folders.parent_of(step.path)
         with translate_disk_errors(step.path):
             set_metadata(folder, step, file)
             file.sync()
             interrupted.log_replacements(self.context.ledger, [step])
-            synced = placer.place(folder, step, file, local.pack(writing.chunks))
+            synced = writer.place(folder, step, file, local.pack(partial_file.chunks))
             self._folders.sync()
         return synced
 
@@ -194,15 +194,15 @@ class _Download:
                 self._parts_of, ids, await fetch_chunks(context, ids, checked=True)
             )
 
-    async def _append(self, writing: _PartialFile, number: int, found: _Parts) -> None:
+    async def _append(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
         async with self._order:
             await self._order.wait_for(lambda: self._written == number or self._is_broken)
             if self._is_broken:
                 return
             with translate_disk_errors(self.path):
-                await bridge.run(writing.append_chunks, found, self.size)
-            self.done = writing.file.size
+                await bridge.run(partial_file.append_chunks, found, self.size)
+            self.done = partial_file.file.size
             self._written += 1
             self._order.notify_all()
 
@@ -213,8 +213,8 @@ class _Download:
         self._bases = find_delta_bases(self.step, self._on_disk)
         with translate_disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
-            self._writing = writing = self._open(self._folders.parent_of(self.path))
-        return writing
+            self._writing = partial_file = self._open(self._folders.parent_of(self.path))
+        return partial_file
 
     def _open(self, folder: Directory) -> _PartialFile:
         self.context.root.require_free_space(self.path, self.size)
@@ -240,9 +240,9 @@ class _Download:
             file.sync()
 
     def _close(self) -> None:
-        writing, self._writing = self._writing, None
-        if writing is not None:
-            self._close_file(writing.file)
+        partial_file, self._writing = self._writing, None
+        if partial_file is not None:
+            self._close_file(partial_file.file)
         self._folders.close()
 
     def _close_file(self, file: StagedFile) -> None:
@@ -256,21 +256,21 @@ class LargeDownload(_Download):
         ledger, content = self.context.ledger, self.step.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
         file = folder.reopen_staged(part.temp) if part else None
-        writing = super()._open(folder) if file is None else _PartialFile(file)
+        partial_file = super()._open(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:
-                ledger.begin_part(PartialDownload(self.path, writing.file.name, content))
+                ledger.begin_part(PartialDownload(self.path, partial_file.file.name, content))
             else:
                 file.size = 0
                 if part.content == content:
-                    _resume_from_partial(writing, self._ids, self.context.root.chunking)
+                    _resume_from_partial(partial_file, self._ids, self.context.root.chunking)
                 os.ftruncate(file.handle, file.size)
                 os.lseek(file.handle, file.size, os.SEEK_SET)
         except BaseException:
-            writing.file.close()
+            partial_file.file.close()
             raise
-        self.done, self._next = writing.file.size, len(writing.chunks)
-        return writing
+        self.done, self._next = partial_file.file.size, len(partial_file.chunks)
+        return partial_file
 
     def _close_file(self, file: StagedFile) -> None:
         if file.name and file.handle >= 0 and file.size and self._is_still_needed():
@@ -283,12 +283,12 @@ class LargeDownload(_Download):
 
     def _is_still_needed(self) -> bool:
         """Whether the server still has this content, so another download can resume it."""
-        shown = decode(self.context.ledger.pending_at(self.path) or b"")
-        return shown is not None and shown.content == self.step.remote.content
+        remote_state = decode(self.context.ledger.pending_at(self.path) or b"")
+        return remote_state is not None and remote_state.content == self.step.remote.content
 
 
 async def fetch_file(
-    context: PassContext, placer: LocalWriter, step: Download
+    context: PassContext, writer: LocalWriter, step: Download
 ) -> SyncedState | None:
     """Download and install a file of any size within a pass. Return None on failure."""
     # Do not resume: a partial file at this path belongs to a background transfer.
@@ -297,25 +297,25 @@ async def fetch_file(
         while await download.transfer_piece():
             pass
         await download.finish()
-        return await bridge.run(download.place, placer, step)
+        return await bridge.run(download.place, writer, step)
     except PER_FILE_ERRORS as error:
-        placer.report_failure(step.path, error)
+        writer.report_failure(step.path, error)
         return None
     finally:
         await download.close()
 
 
-def _resume_from_partial(writing: _PartialFile, ids: list[bytes], chunking: Chunking) -> None:
+def _resume_from_partial(partial_file: _PartialFile, ids: list[bytes], chunking: Chunking) -> None:
     """Find the complete chunks at the start of a partly written file."""
     chunker, expected = Chunker(chunking), iter(ids)
     at = 0
-    while data := os.pread(writing.file.handle, _PIECE, at):
+    while data := os.pread(partial_file.file.handle, _PIECE, at):
         bridge.raise_if_cancelled()
         at += len(data)
         for chunk in chunker.feed(data):
             name = chunk_id(chunking.to_chunk(chunk))
             if name != next(expected, None):
                 return
-            writing.whole.update(bytes(chunk))
-            writing.chunks.append((name, len(chunk)))
-            writing.file.size += len(chunk)
+            partial_file.whole.update(bytes(chunk))
+            partial_file.chunks.append((name, len(chunk)))
+            partial_file.file.size += len(chunk)
