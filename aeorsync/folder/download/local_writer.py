@@ -91,13 +91,13 @@ StateUpdates: TypeAlias = dict[str, SyncedState | None]
 class OpenDirectories:
     """Folders held open while their entries change. For one thread at a time."""
 
-    def __init__(self, root: SafeRoot, *, are_many: bool = False) -> None:
-        """With ``are_many``, `sync` makes the whole disk durable, not only names."""
+    def __init__(self, root: SafeRoot, *, syncs_filesystem: bool = False) -> None:
+        """With ``syncs_filesystem``, `sync` makes the whole disk durable, not only names."""
         self._root = root
         self._held: dict[str, Directory] = {}
-        self._are_many = are_many
+        self._are_many = syncs_filesystem
 
-    def parent_of(self, path: str, *, makes: bool = True) -> Directory:
+    def parent_of(self, path: str, *, create: bool = True) -> Directory:
         """Return the parent directory of a path, creating it if it does not exist.
 
         Without ``create`` it is not created, as for an entry that is deleted or moved away.
@@ -116,7 +116,7 @@ class OpenDirectories:
                     self.sync()
                 self.close()
             with translate_disk_errors(parent):
-                found = Directory(self._root.settings, self._walk(parent, makes=makes), parent)
+                found = Directory(self._root.settings, self._walk(parent, create=create), parent)
             self._held[parent] = found
         return found
 
@@ -136,12 +136,12 @@ class OpenDirectories:
             os.close(folder.handle)
         self._held.clear()
 
-    def _walk(self, path: str, *, makes: bool) -> int:
+    def _walk(self, path: str, *, create: bool) -> int:
         try:
             return self._root.open_descriptor(path)
         except OSError as error:
             self._require_folders(path)
-            if not makes or not isinstance(error, FileNotFoundError):
+            if not create or not isinstance(error, FileNotFoundError):
                 raise
             for ancestor in sorted(local.path_and_ancestors(path)):
                 with self._root.open_directory(local.parent(ancestor)) as folder:
@@ -232,11 +232,11 @@ class LocalWriter:
             return {download.path: self._synced_state(fingerprint, download, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
-        return self._apply_each(downloads, make, are_many=True)
+        return self._apply_each(downloads, make, syncs_filesystem=True)
 
     def touch(self, downloads: Sequence[Download]) -> StateUpdates:
         """Set the times and the executable bit of files whose content is already correct."""
-        syncs = should_fsync_each(self._context.root, len(downloads))
+        should_fsync = should_fsync_each(self._context.root, len(downloads))
 
         def touch(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder = folders.parent_of(download.path)
@@ -248,22 +248,22 @@ class LocalWriter:
                     download,
                     download.fingerprint,
                     download.local_content.chunks,
-                    syncs=syncs,
+                    should_fsync=should_fsync,
                 )
             }
 
-        return self._apply_each(downloads, touch, are_many=not syncs)
+        return self._apply_each(downloads, touch, syncs_filesystem=not should_fsync)
 
     def move(self, moves: Sequence["Move"]) -> StateUpdates:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
-        syncs = should_fsync_each(self._context.root, len(moves))
+        should_fsync = should_fsync_each(self._context.root, len(moves))
 
         def move(folders: OpenDirectories, step: Move) -> StateUpdates:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
             old, new = (
-                folders.parent_of(source.path, makes=False),
+                folders.parent_of(source.path, create=False),
                 folders.parent_of(download.path),
             )
             remote_state, name = download.remote, local.name(download.path)
@@ -278,12 +278,12 @@ class LocalWriter:
                 remote_state.executable,
             )
             if is_touched or remote_state.closed or download.granted_bits:
-                synced = self._touch(new, download, fingerprint, chunks, syncs=syncs)
+                synced = self._touch(new, download, fingerprint, chunks, should_fsync=should_fsync)
             else:
                 synced = self._synced_state(fingerprint, download, chunks)
             return {source.path: None, download.path: synced}
 
-        return self._apply_each(moves, move, are_many=not syncs)
+        return self._apply_each(moves, move, syncs_filesystem=not should_fsync)
 
     def remove(self, removes: Sequence[DeleteLocal]) -> StateUpdates:
         """Delete files and symlinks, then the folders that are empty by then, deepest first."""
@@ -293,7 +293,7 @@ class LocalWriter:
 
         def remove(folders: OpenDirectories, step: DeleteLocal) -> StateUpdates:
             try:
-                folder, name = folders.parent_of(step.path, makes=False), local.name(step.path)
+                folder, name = folders.parent_of(step.path, create=False), local.name(step.path)
             except NoFolderError:
                 return {step.path: None}
             if step.fingerprint.kind is Kind.DIRECTORY:
@@ -323,17 +323,17 @@ class LocalWriter:
     def _apply_each(
         self,
         steps: Iterable[S],
-        act: Callable[[OpenDirectories, S], StateUpdates],
+        apply_step: Callable[[OpenDirectories, S], StateUpdates],
         *,
-        are_many: bool = False,
+        syncs_filesystem: bool = False,
     ) -> StateUpdates:
-        """Run ``act`` for each step, continuing after errors, then sync the directories."""
+        """Run ``apply_step`` for each step, continuing after errors, then sync the directories."""
         updates: StateUpdates = {}
-        with closing(OpenDirectories(self._context.root, are_many=are_many)) as folders:
+        with closing(OpenDirectories(self._context.root, syncs_filesystem=syncs_filesystem)) as folders:
             for step in steps:
                 try:
                     with translate_disk_errors(step.path):
-                        updates |= act(folders, step)
+                        updates |= apply_step(folders, step)
                 except AeorError as error:
                     self.report_failure(step.path, error)
             folders.sync()
@@ -377,7 +377,7 @@ class LocalWriter:
         fingerprint: Fingerprint,
         chunks: bytes,
         *,
-        syncs: bool,
+        should_fsync: bool,
     ) -> SyncedState:
         remote_state, name = download.remote, local.name(download.path)
         closed = remote_state.closed if self._context.root.has_modes else 0
@@ -388,7 +388,7 @@ class LocalWriter:
             executable=remote_state.executable,
             closed=closed,
             opened=download.granted_bits,
-            should_fsync=syncs,
+            should_fsync=should_fsync,
         )
         # Setting the time hides a write just before it, so the next scan reads the file.
         return replace(self._synced_state(fingerprint, download, chunks), is_racy=True)
@@ -539,14 +539,14 @@ def _assemble(download: Download, sources: ChunkReader) -> tuple[bytes, bytes]:
 
 def set_metadata(folder: Directory, download: Download, file: StagedFile) -> None:
     """Set the times and the mode of a staged file before it is installed."""
-    like = None
+    inherited = None
     if download.fingerprint is not None and download.fingerprint.kind is Kind.FILE:
-        like = folder.read_metadata(local.name(download.path))
+        inherited = folder.read_metadata(local.name(download.path))
     remote_state = download.remote
     file.set_times_and_mode(
         remote_state.mtime_ns,
         executable=remote_state.executable,
-        inherited=like,
+        inherited=inherited,
         closed=remote_state.closed,
         opened=download.granted_bits,
     )
