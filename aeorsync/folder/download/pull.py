@@ -110,22 +110,22 @@ class _Pull:
 
     async def _place_leaves(self, downloads: list[Download]) -> None:
         downloads = await self._skip_name_collisions(downloads)
-        right = [step for step in downloads if step.has_same_content]
-        await self._apply_in_batches(self._writer.touch, right)
+        same_content = [step for step in downloads if step.has_same_content]
+        await self._apply_in_batches(self._writer.touch, same_content)
         downloads = await self._move(
-            [step for step in downloads if not step.has_same_content] if right else downloads
+            [step for step in downloads if not step.has_same_content] if same_content else downloads
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
         await self._apply_in_batches(self._writer.make_links, links)
         await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
     async def _apply_in_batches(
-        self, act: Callable[[list[Download]], StateUpdates], downloads: list[Download]
+        self, apply_batch: Callable[[list[Download]], StateUpdates], downloads: list[Download]
     ) -> None:
         for at in range(0, len(downloads), MAX_FILES):
             some = downloads[at : at + MAX_FILES]
             await bridge.run(interrupted.log_replacements, self._context.ledger, some)
-            await self._record(some, await bridge.run(act, some))
+            await self._record(some, await bridge.run(apply_batch, some))
 
     # Moves
 
@@ -137,15 +137,15 @@ class _Pull:
             updates = await bridge.run(self._writer.move, some)
             await bridge.run(self._context.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
-            here = [step for step in some if step.path in updates]
-            for step in here:
+            succeeded = [step for step in some if step.path in updates]
+            for step in succeeded:
                 del self._deletes[step.source.path]
                 stats.moved += 1
                 stats.downloaded += 1
                 stats.deleted_local += 1
                 self._context.report(Moved(step.source.path, step.path, Side.LOCAL))
-            if here:
-                self._progress.add(2 * len(here), sum(step.download.remote.size for step in here))
+            if succeeded:
+                self._progress.add(2 * len(succeeded), sum(step.download.remote.size for step in succeeded))
         moved = {step.path for step in moves if step.source.path not in self._deletes}
         return [step for step in downloads if step.path not in moved]
 
@@ -200,13 +200,13 @@ class _Pull:
         folders: set[str] = set()
         size = 0
         for step in downloads:
-            portion = self._context.request_sizer.request_bytes
+            max_bytes = self._context.request_sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
-            if step.remote.size > portion or step.path in self._context.transfers.downloads:
+            if step.remote.size > max_bytes or step.path in self._context.transfers.downloads:
                 self._large.append(step)
                 continue
             folders.add(local.parent(step.path))
-            is_full = size + step.remote.size > portion or len(folders) > MAX_OPEN_DIRECTORIES
+            is_full = size + step.remote.size > max_bytes or len(folders) > MAX_OPEN_DIRECTORIES
             if batch and (is_full or len(batch) >= MAX_FILES):
                 yield batch
                 batch, size, folders = [], 0, {local.parent(step.path)}
@@ -256,35 +256,35 @@ class _Pull:
         on_disk, bases = ({}, {}) if is_retry else await bridge.run(self._find_local_chunks, batch)
         ids = split_chunk_ids(b"".join([step.remote.chunks for step in batch]))
         chunks = await fetch_chunks(context, ids, on_disk, bases, checked=is_retry)
-        writing = DownloadBatch(self._context, self._writer, batch)
+        staged_batch = DownloadBatch(self._context, self._writer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
-                await bridge.run(writing.stage, chunks, on_disk)
+                await bridge.run(staged_batch.stage, chunks, on_disk)
             async with self._writes:
                 await bridge.run(interrupted.log_replacements, context.ledger, batch)
-                await self._install_batch(writing)
+                await self._install_batch(staged_batch)
         finally:
-            await bridge.run_shielded(writing.close)
-        if writing.lacking and not is_retry:
-            await self._download_batch(writing.lacking, is_retry=True)
+            await bridge.run_shielded(staged_batch.close)
+        if staged_batch.lacking and not is_retry:
+            await self._download_batch(staged_batch.lacking, is_retry=True)
             return
         text = "the server does not have all of it (any more); it will be retried"
-        for step in writing.lacking:
+        for step in staged_batch.lacking:
             self._context.report_problem(step.path, ProblemReason.MISSING_CONTENT, text)
 
-    async def _install_batch(self, writing: DownloadBatch) -> None:
+    async def _install_batch(self, staged_batch: DownloadBatch) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
-        if writing.are_few:
-            await bridge.run(writing.place)
-            await bridge.run(writing.folders.sync)
-            await self._record_writing(writing)
+        if staged_batch.are_few:
+            await bridge.run(staged_batch.place)
+            await bridge.run(staged_batch.folders.sync)
+            await self._record_writing(staged_batch)
             return
         await self._sync_placed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
-        self._placed.append(writing)
-        await bridge.run(writing.place)
-        await bridge.run_shielded(writing.close)
+        self._placed.append(staged_batch)
+        await bridge.run(staged_batch.place)
+        await bridge.run_shielded(staged_batch.close)
 
     async def _sync_placed(self) -> None:
         """Make staged data and the names of installed files durable, then record those files."""
@@ -292,10 +292,10 @@ class _Pull:
         while self._placed:
             await self._record_writing(self._placed.pop())
 
-    async def _record_writing(self, writing: DownloadBatch) -> None:
-        lacking = {step.path for step in writing.lacking}
-        downloads = [step for step in writing.downloads if step.path not in lacking]
-        await self._record(downloads, writing.state_updates)
+    async def _record_writing(self, staged_batch: DownloadBatch) -> None:
+        incomplete = {step.path for step in staged_batch.lacking}
+        downloads = [step for step in staged_batch.downloads if step.path not in incomplete]
+        await self._record(downloads, staged_batch.state_updates)
 
     def _find_fitting(self, batch: list[Download]) -> list[Download]:
         """Return the files that fit into the free space, and report the others."""
