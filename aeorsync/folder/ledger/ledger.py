@@ -89,7 +89,7 @@ class Ledger(LedgerFile):
             for path, entry in synced:
                 above, _, name = path.rpartition("/")
                 if above != parent or folder < 0:
-                    parent, folder = above, self._folder(above, make=True)
+                    parent, folder = above, self._folder(above, create=True)
                 rows.append((folder, name, *_columns(entry)))
                 if entry.permissions is not None and entry.permissions.local is not None:
                     bits.append((folder, name, entry.permissions.shared, entry.permissions.local))
@@ -198,7 +198,7 @@ class Ledger(LedgerFile):
     def store_digests(self, folders: Iterable[tuple[str, bytes]]) -> None:
         """Store the listing digests of directories whose entries are all in sync."""
         with self.transaction():
-            rows = [(digest, self._folder(path, make=True)) for path, digest in folders]
+            rows = [(digest, self._folder(path, create=True)) for path, digest in folders]
             self.write("UPDATE folders SET seen = ? WHERE id = ?", rows)
 
     def clear_digest(self, folder: str) -> None:
@@ -221,7 +221,7 @@ class Ledger(LedgerFile):
     def add_copy(self, path: str, copy: ConflictCopy) -> None:
         """Store that the file at ``path`` shows a version of another path."""
         with self.transaction():
-            folder = self._folder(local.parent(path), make=True)
+            folder = self._folder(local.parent(path), create=True)
             values = (*copy.fingerprint, copy.path, copy.version, copy.etag, copy.content)
             text = "INSERT OR REPLACE INTO copies VALUES (?,?,?,?,?,?,?,?,?,?,?,?)"
             self.write(text, [(folder, local.name(path), *values)])
@@ -324,7 +324,7 @@ class Ledger(LedgerFile):
             self._copies = None
             self._read_at = self.cache_epoch
 
-    def _folder(self, path: str, *, make: bool = False) -> int:
+    def _folder(self, path: str, *, create: bool = False) -> int:
         """Return the ID of a directory, or -1 if it has none.
 
         With ``create``, assign an ID if necessary and clear the directory's listing digest.
@@ -334,7 +334,7 @@ class Ledger(LedgerFile):
             number = self._numbers.get(path)
             if number is None:
                 rows = self.select("SELECT id FROM folders WHERE path = ?", (path,))
-                if not (rows or make):
+                if not (rows or create):
                     return -1
                 if not rows:  # without RETURNING, which needs SQLite 3.35
                     self._db.execute("INSERT INTO folders (path) VALUES (?)", (path,))
@@ -342,7 +342,7 @@ class Ledger(LedgerFile):
                 number = self._numbers[path] = int(rows[0][0])
                 if len(self._numbers) > _CACHE_SIZE:
                     self._numbers.popitem(last=False)
-            if make:
+            if create:
                 self._clear_digests([number])
             return number
 
@@ -375,9 +375,9 @@ def _columns(entry: SyncedState) -> tuple[object, ...]:
 
 def _to_synced_state(row: tuple[Any, ...]) -> SyncedState:
     """Return the synced state from a row, starting at its name column."""
-    _, *print_, racy, mtime, content, base, version, chunks, shared, on_disk = row
+    _, *fingerprint_columns, racy, mtime, content, base, version, chunks, shared, on_disk = row
     fingerprint, bits = (
-        _to_fingerprint(*print_),
+        _to_fingerprint(*fingerprint_columns),
         None if shared is None else Permissions(shared, on_disk),
     )
     return SyncedState(fingerprint, mtime, content, chunks, base, version, bool(racy), bits)
@@ -386,8 +386,8 @@ def _to_synced_state(row: tuple[Any, ...]) -> SyncedState:
 def _to_copies(rows: Iterable[tuple[Any, ...]]) -> dict[str, ConflictCopy]:
     """Return the conflict copies in their columns, after the path of the folder."""
     copies = {}
-    for folder, _, name, *print_, path, version, etag, content in rows:
-        copy = ConflictCopy(path, version, etag, content, _to_fingerprint(*print_))
+    for folder, _, name, *fingerprint_columns, path, version, etag, content in rows:
+        copy = ConflictCopy(path, version, etag, content, _to_fingerprint(*fingerprint_columns))
         copies[local.join(folder, name)] = copy
     return copies
 
