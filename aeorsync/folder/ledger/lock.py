@@ -118,8 +118,8 @@ class FolderLock:
 
     def _other_holder(self) -> int | None:
         """Return the ID of another user who holds the lock, or None."""
-        asked = _FLOCK.pack(fcntl.F_WRLCK, 0, self._start, 1, 0)
-        found = _FLOCK.unpack(fcntl.fcntl(self._handle, fcntl.F_OFD_GETLK, asked))
+        query = _FLOCK.pack(fcntl.F_WRLCK, 0, self._start, 1, 0)
+        found = _FLOCK.unpack(fcntl.fcntl(self._handle, fcntl.F_OFD_GETLK, query))
         return None if found[0] == fcntl.F_UNLCK else found[3] - 1
 
 
