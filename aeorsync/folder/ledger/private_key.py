@@ -38,8 +38,8 @@ def read_key(record: Path) -> PrivateKey | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (OSError, *UNREADABLE) as error:
-        note = FolderRecord(record).read()
-        forget = forget_command(note.local if note else "FOLDER")
+        status = FolderRecord(record).read()
+        forget = forget_command(status.local if status else "FOLDER")
         raise CorruptError(
             f"the key of a private folder cannot be read ({record / FILE}). Nothing was changed."
             f" Run `{forget}`. Then sync it again with --private"
