@@ -191,20 +191,20 @@ class FolderRecord:
                 raise
             return None
 
-    def write(self, note: StatusRecord) -> None:
+    def write(self, status: StatusRecord) -> None:
         """Replace the stored status. On a full disk, its lists are cut to fit the old file."""
         try:
-            durable.write_once(self.folder / _NOTE, msgspec.json.encode(note))
+            durable.write_once(self.folder / _NOTE, msgspec.json.encode(status))
         except OSError as error:
-            if error.errno not in _FULL or not self._overwrite(note):
+            if error.errno not in _FULL or not self._overwrite(status):
                 raise
 
-    def _overwrite(self, note: StatusRecord) -> bool:
+    def _overwrite(self, status: StatusRecord) -> bool:
         """Overwrite the status file in place. Return False if the status does not fit."""
         with (self.folder / _NOTE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
             listed = MAX_LISTED
-            while len(data := _encode_truncated_status(note, listed)) > last.st_blocks * _BLOCK:
+            while len(data := _encode_truncated_status(status, listed)) > last.st_blocks * _BLOCK:
                 if not listed:
                     return False
                 listed //= 2
@@ -255,10 +255,10 @@ class FolderRecord:
         return False
 
 
-def _encode_truncated_status(note: StatusRecord, listed: int) -> bytes:
+def _encode_truncated_status(status: StatusRecord, listed: int) -> bytes:
     """Encode a status with at most ``listed`` entries in each of its lists."""
-    lists = {name: getattr(note, name)[:listed] for name in ("late", "conflicts", "problems")}
-    return msgspec.json.encode(msgspec.structs.replace(note, **lists))
+    lists = {name: getattr(status, name)[:listed] for name in ("late", "conflicts", "problems")}
+    return msgspec.json.encode(msgspec.structs.replace(status, **lists))
 
 
 class FolderRegistry:
@@ -269,7 +269,7 @@ class FolderRegistry:
 
     def find_or_new(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
-        found = (record for record, note in self.records_for(local, path) if note.is_at(url))
+        found = (record for record, status in self.records_for(local, path) if status.is_at(url))
         return next(found, self.new(local, url, path))
 
     def new(self, local: Path, name: str, path: str) -> FolderRecord:
@@ -281,8 +281,8 @@ class FolderRegistry:
         key = "\0".join((str(local), name, path)).encode(errors="surrogateescape")
         while True:
             record = FolderRecord(self._home / blake3.blake3(key).hexdigest()[:24])
-            note = record.read()
-            if note is None or note.local == str(local):
+            status = record.read()
+            if status is None or status.local == str(local):
                 return record
             key += b"\0"
 
@@ -299,11 +299,11 @@ class FolderRegistry:
         These are records of an address that never responded, and of another address that turned
         out to belong to the same cluster.
         """
-        for record, note in self.all():
-            if record.folder == kept.folder or note.local != known.local:
+        for record, status in self.all():
+            if record.folder == kept.folder or status.local != known.local:
                 continue
-            is_same = note.cluster == known.cluster if note.cluster else known.is_at(note.url)
-            if not record.ledger.exists() or (is_same and note.path == known.path):
+            is_same = status.cluster == known.cluster if status.cluster else known.is_at(status.url)
+            if not record.ledger.exists() or (is_same and status.path == known.path):
                 with suppress(BusyError, OSError):
                     record.forget()
 
@@ -315,10 +315,10 @@ class FolderRegistry:
             if error.errno in _NO_DESCRIPTORS:
                 raise
             return []
-        noted = [(record, note) for record in records if (note := record.read()) is not None]
+        noted = [(record, status) for record in records if (status := record.read()) is not None]
         return sorted(noted, key=lambda pair: (pair[1].local, pair[1].url, pair[1].path))
 
     def containing(self, path: Path) -> list[tuple[FolderRecord, StatusRecord]]:
         """Return the records of the folders that contain a path, innermost first."""
-        found = [(record, note) for record, note in self.all() if path.is_relative_to(note.local)]
+        found = [(record, status) for record, status in self.all() if path.is_relative_to(status.local)]
         return sorted(found, key=lambda pair: -len(Path(pair[1].local).parts))
