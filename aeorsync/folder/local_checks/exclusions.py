@@ -91,12 +91,12 @@ def refresh(
         found |= {path: DISK for path, _, text in problems if text == path + _OLD_TEXT}
     record(ledger, {path: kind for path, kind in found.items() if path not in known})
     journal.knows_exclusions = True
-    back = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
-    if back:
+    ended = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
+    if ended:
         with ledger.transaction():
             journal.cursor = None
-            journal.exclusions.remove(back)
-            for path in back:
+            journal.exclusions.remove(ended)
+            for path in ended:
                 ledger.clear_digest(local.parent(path))
     return journal.exclusions.all()
 
@@ -262,9 +262,9 @@ def _own_data_problem(path: str, kind: str) -> Problem:
     return _problem(path, ProblemReason.LOCAL_CHANGE, text)
 
 
-def _problem(path: str, why: ProblemReason, text: str) -> Problem:
+def _problem(path: str, reason: ProblemReason, text: str) -> Problem:
     shown = local.printable(path)
-    return Problem(shown, why, f"{shown} {text}")
+    return Problem(shown, reason, f"{shown} {text}")
 
 
 async def require_not_converted(context: PassContext) -> None:
