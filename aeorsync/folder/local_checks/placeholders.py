@@ -88,8 +88,8 @@ class Placeholders:
                 translate_disk_errors(folder),
             ):
                 self._odd[folder] = names.list_misencoded_names(opened.handle)
-        odd = self._odd[folder]
-        return bool(odd) and not odd.isdisjoint(names.legacy_encoded_spellings(local.name(path)))
+        misencoded = self._odd[folder]
+        return bool(misencoded) and not misencoded.isdisjoint(names.legacy_encoded_spellings(local.name(path)))
 
 
 def filter_local_changes(
@@ -100,8 +100,8 @@ def filter_local_changes(
     Returns:
         Whether synced state was dropped, so that a full listing is needed.
     """
-    noted = ledger.journal.placeholders.all().keys()
-    away, lost = set[str](), set[str]()
+    recorded = ledger.journal.placeholders.all().keys()
+    with_placeholder, lost = set[str](), set[str]()
     placeholders = Placeholders(root)
     for path, change in list(local_changes.items()):
         now = change.fingerprint
@@ -110,15 +110,15 @@ def filter_local_changes(
             if is_new_file and program_files.is_placeholder(local.name(path), now.size):
                 del local_changes[path]
         elif change.copy is None and placeholders.has_placeholder(path):
-            away.add(path)
-        elif path in noted:
+            with_placeholder.add(path)
+        elif path in recorded:
             lost.add(path)
-    for path in away | lost:
+    for path in with_placeholder | lost:
         del local_changes[path]
-    back = {path for path in noted - away - lost if root.fingerprint(path) is not None}
-    if away - noted or lost or back:
+    returned = {path for path in recorded - with_placeholder - lost if root.fingerprint(path) is not None}
+    if with_placeholder - recorded or lost or returned:
         with ledger.transaction():
-            ledger.journal.placeholders.remove(lost | back)
-            ledger.journal.placeholders.update(dict.fromkeys(away, True))
+            ledger.journal.placeholders.remove(lost | returned)
+            ledger.journal.placeholders.update(dict.fromkeys(with_placeholder, True))
             ledger.forget(lost)
     return bool(lost)
