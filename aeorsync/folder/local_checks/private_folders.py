@@ -105,14 +105,14 @@ class PrivateFolders:
 
 
 def _read(record: FolderRecord) -> _RecordedPrivateFolder | None:
-    note = record.read()
-    if note is None:
+    status = record.read()
+    if status is None:
         return None
     folder_id = None
     if record.ledger.exists():
         with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
             folder_id = ledger.journal.folder_id
-    return _RecordedPrivateFolder(Path(note.local), folder_id or "")
+    return _RecordedPrivateFolder(Path(status.local), folder_id or "")
 
 
 def _is_at(directory: int, path: Path) -> bool:
