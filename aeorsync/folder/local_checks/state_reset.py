@@ -101,7 +101,7 @@ def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> Re
 
 def _legacy_deletion_flags(ledger: Ledger) -> str:
     """Infer `deletion_flags` from the problems that an older release recorded."""
-    reasons = {why for _, why, _ in ledger.journal.problems or []}
+    reasons = {reason for _, reason, _ in ledger.journal.problems or []}
     sends = ProblemReason.LOCAL_CHANGE.value not in reasons
     receives = ProblemReason.REMOTE_CHANGE.value not in reasons
     return f"{int(sends)}{int(receives)}"
@@ -110,8 +110,8 @@ def _legacy_deletion_flags(ledger: Ledger) -> str:
 def deletion_flags(options: Options) -> str:
     """Return two digits that say whether local and remote deletions are synced."""
     sends = options.direction is not Direction.PULL and options.delete_remote
-    takes = options.direction is not Direction.PUSH and options.delete_local
-    return f"{int(sends)}{int(takes)}"
+    receives = options.direction is not Direction.PUSH and options.delete_local
+    return f"{int(sends)}{int(receives)}"
 
 
 def discard_unreliable(
@@ -209,9 +209,9 @@ async def adopt_outdated_files(
     original_paths = {path: path for path in files}
     for path in copies & files.keys():
         original_paths[path] = local.join(local.parent(path), original_of(local.name(path)))
-    contents, alike = await bridge.run(_compare, context, files, original_paths, remote_states)
-    unlike = {path: contents[path] for path in contents.keys() - alike}
-    older = (alike & copies) | await _find_in_history(context, unlike, original_paths)
+    contents, matching = await bridge.run(_compare, context, files, original_paths, remote_states)
+    differing = {path: contents[path] for path in contents.keys() - matching}
+    older = (matching & copies) | await _find_in_history(context, differing, original_paths)
     for path, one in contents.items():
         local_changes[path] = replace(files[path], content=one, is_unread=False)
     return await record_as_outdated(context, local_changes, older, remote_states)
@@ -260,8 +260,8 @@ def _may_be_outdated(
     if found.synced is None:
         return remote_state is not None and remote_state.kind == Kind.FILE
     # If the server still has the synced version, the local file is a newer edit.
-    is_news = remote_state is None or remote_state.version != found.synced.version
-    return is_rolled_back and found.path in remote_states and is_news
+    has_remote_change = remote_state is None or remote_state.version != found.synced.version
+    return is_rolled_back and found.path in remote_states and has_remote_change
 
 
 def read_contents(context: PassContext, files: Mapping[str, LocalChange]) -> dict[str, Content]:
@@ -287,7 +287,7 @@ def _compare(
     ``remote_states`` holds the remote states that differ from the synced ones.
     """
     contents = read_contents(context, files)
-    alike = set()
+    matching = set()
     for path, content in contents.items():
         at = original_paths[path]
         remote_state = (
@@ -298,8 +298,8 @@ def _compare(
             remote_state.content,
             *(x.content for x in losers),
         }:
-            alike.add(path)
-    return contents, alike
+            matching.add(path)
+    return contents, matching
 
 
 async def _find_in_history(
@@ -309,10 +309,10 @@ async def _find_in_history(
     found, left = set[str](), dict(contents)
     while left:
         # A request can query one content per path, but a path may have several copies.
-        asked = {context.scope.absolute(original_paths[path]): path for path in left}
-        known = await context.server.older({at: left[path].hash for at, path in asked.items()})
-        found.update(path for at, path in asked.items() if at in known)
-        for path in asked.values():
+        queried = {context.scope.absolute(original_paths[path]): path for path in left}
+        known = await context.server.older({at: left[path].hash for at, path in queried.items()})
+        found.update(path for at, path in queried.items() if at in known)
+        for path in queried.values():
             del left[path]
     return found
 
