@@ -109,8 +109,8 @@ def is_recent_timestamp(time_ns: int, since_ns: int) -> bool:
     A timestamp a day or more in the future does not count. In that case the clock was set back,
     and new changes get different timestamps.
     """
-    grain = TIMESTAMP_RESOLUTION_NS if time_ns % _SECOND_NS else _COARSE_NS
-    return since_ns - grain < time_ns < since_ns + _DAY_NS
+    resolution = TIMESTAMP_RESOLUTION_NS if time_ns % _SECOND_NS else _COARSE_NS
+    return since_ns - resolution < time_ns < since_ns + _DAY_NS
 
 
 FOLDER: Final = Fingerprint(Kind.DIRECTORY)
