@@ -177,10 +177,10 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def to_synced_state(self, fingerprint: Fingerprint, content: Content | None) -> SyncedState:
         """Return the synced state, given the local fingerprint and the content if it was read."""
         chunks = b"" if content is None else content.chunks
-        agreed = SyncedState(
+        synced = SyncedState(
             fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version
         )
-        return replace(agreed, permissions=self.permissions(None))
+        return replace(synced, permissions=self.permissions(None))
 
     def permissions(self, synced: SyncedState | None) -> Permissions | None:
         """Return the synced permissions once this replaces ``synced``. None for a symlink."""
