@@ -73,12 +73,12 @@ class _PartialFile:
     """A file that is being written. For one thread at a time.
 
     Attributes:
-        whole: Hash of the data written so far.
+        file_hasher: Hash of the data written so far.
         chunks: IDs and sizes of the chunks written so far.
     """
 
     file: StagedFile
-    whole: blake3 = field(default_factory=hasher)
+    file_hasher: blake3 = field(default_factory=hasher)
     chunks: list[tuple[bytes, int]] = field(default_factory=list)
 
     def append_chunks(self, found: _Parts, limit: int) -> None:
@@ -89,7 +89,7 @@ class _PartialFile:
                 raise CorruptError("the server does not have all of it (any more)")
             if self.file.size + len(plain) > limit:
                 raise CorruptError("the server lists more chunk data than the size of the file")
-            self.whole.update(plain)
+            self.file_hasher.update(plain)
             self.file.write(plain)
             self.chunks.append((name, len(plain)))
         # Start writeback now, so that the final sync only waits for the last piece.
@@ -232,7 +232,7 @@ class _Download:
         if self._writing is None:
             return
         file = self._writing.file
-        if self._writing.whole.digest() != self.step.remote.content:
+        if self._writing.file_hasher.digest() != self.step.remote.content:
             # All chunks were correct but the file hash is not, so resuming would not help.
             file.close()
             raise CorruptError("the content that the server sent does not match its hash")
@@ -316,6 +316,6 @@ def _resume_from_partial(partial_file: _PartialFile, ids: list[bytes], chunking:
             name = chunk_id(chunking.to_chunk(chunk))
             if name != next(expected, None):
                 return
-            partial_file.whole.update(bytes(chunk))
+            partial_file.file_hasher.update(bytes(chunk))
             partial_file.chunks.append((name, len(chunk)))
             partial_file.file.size += len(chunk)
