@@ -145,7 +145,7 @@ class _Download:
         if not ids or self._is_broken:
             return False
         try:
-            await self._append(partial_file, number, await self._fetch_piece(ids))
+            await self._write_piece_in_order(partial_file, number, await self._fetch_piece(ids))
         except BaseException:
             async with self._order:
                 self._is_broken = True
@@ -194,7 +194,7 @@ class _Download:
                 self._parts_of, ids, await fetch_chunks(context, ids, checked=True)
             )
 
-    async def _append(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
+    async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
         async with self._order:
             await self._order.wait_for(lambda: self._written == number or self._is_broken)
