@@ -133,7 +133,7 @@ class _Download:
         async with self._lock:
             partial_file = self._writing
             if partial_file is None:
-                partial_file = await bridge.run(self._begin)
+                partial_file = await bridge.run(self._prepare_download)
             async with self._order:
                 await self._order.wait_for(
                     lambda: self._is_broken or self._begun - self._written < MAX_BUFFERED_PIECES
@@ -208,7 +208,7 @@ class _Download:
 
     # Methods that run in worker threads
 
-    def _begin(self) -> _PartialFile:
+    def _prepare_download(self) -> _PartialFile:
         self._on_disk = find_local_chunks(self.context.ledger, self.step)
         self._bases = find_delta_bases(self.step, self._on_disk)
         with translate_disk_errors(self.path):
