@@ -213,10 +213,10 @@ class _Download:
         self._bases = find_delta_bases(self.step, self._on_disk)
         with translate_disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
-            self._writing = partial_file = self._open(self._folders.parent_of(self.path))
+            self._writing = partial_file = self._open_partial_file(self._folders.parent_of(self.path))
         return partial_file
 
-    def _open(self, folder: Directory) -> _PartialFile:
+    def _open_partial_file(self, folder: Directory) -> _PartialFile:
         self.context.root.require_free_space(self.path, self.size)
         return _PartialFile(folder.create_staged_file())
 
@@ -252,11 +252,11 @@ class _Download:
 class LargeDownload(_Download):
     """A resumable background download. See `transfers.Transfer`."""
 
-    def _open(self, folder: Directory) -> _PartialFile:
+    def _open_partial_file(self, folder: Directory) -> _PartialFile:
         ledger, content = self.context.ledger, self.step.remote.content
         part = next((part for part in ledger.parts() if part.path == self.path), None)
         file = folder.reopen_staged(part.temp) if part else None
-        partial_file = super()._open(folder) if file is None else _PartialFile(file)
+        partial_file = super()._open_partial_file(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:
                 ledger.begin_part(PartialDownload(self.path, partial_file.file.name, content))
