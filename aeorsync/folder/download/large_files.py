@@ -188,10 +188,10 @@ class _Download:
                 context, await bridge.run(self._missing_locally, expected)
             )
         try:
-            return await bridge.run(self._parts_of, ids, chunks)
+            return await bridge.run(self._read_chunk_data, ids, chunks)
         except DamagedChunkError:
             return await bridge.run(
-                self._parts_of, ids, await fetch_chunks(context, ids, checked=True)
+                self._read_chunk_data, ids, await fetch_chunks(context, ids, checked=True)
             )
 
     async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
@@ -220,7 +220,7 @@ class _Download:
         self.context.root.require_free_space(self.path, self.size)
         return _PartialFile(folder.create_staged_file())
 
-    def _parts_of(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
+    def _read_chunk_data(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
         with ChunkReader(self.context.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
 
