@@ -155,7 +155,7 @@ class _Download:
 
     async def finish(self) -> None:
         """Verify the file's hash and make the file durable."""
-        await bridge.run(self._check)
+        await bridge.run(self._verify_and_sync)
 
     def place(self, writer: LocalWriter, step: Download) -> SyncedState:
         """Rename the file into place. Blocking.
@@ -228,7 +228,7 @@ class _Download:
         with ChunkReader(self.context.root, (), self._on_disk) as sources:
             return [name for name in names if sources.get(name) is None]
 
-    def _check(self) -> None:
+    def _verify_and_sync(self) -> None:
         if self._writing is None:
             return
         file = self._writing.file
