@@ -113,7 +113,7 @@ class _Download:
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _PartialFile | None = None
-        self._begun = self._written = self._next = 0
+        self._pieces_started = self._written = self._next = 0
         self._is_broken = False
         self._lock = asyncio.Lock()
         self._order = asyncio.Condition()
@@ -136,11 +136,11 @@ class _Download:
                 partial_file = await bridge.run(self._prepare_download)
             async with self._order:
                 await self._order.wait_for(
-                    lambda: self._is_broken or self._begun - self._written < MAX_BUFFERED_PIECES
+                    lambda: self._is_broken or self._pieces_started - self._written < MAX_BUFFERED_PIECES
                 )
-            number, at = self._begun, self._next
+            number, at = self._pieces_started, self._next
             ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _CHUNK)]
-            self._begun += 1
+            self._pieces_started += 1
             self._next += len(ids)
         if not ids or self._is_broken:
             return False
