@@ -113,7 +113,7 @@ class _Download:
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _PartialFile | None = None
-        self._pieces_started = self._written = self._next = 0
+        self._pieces_started = self._pieces_written = self._next = 0
         self._is_broken = False
         self._lock = asyncio.Lock()
         self._order = asyncio.Condition()
@@ -136,7 +136,7 @@ class _Download:
                 partial_file = await bridge.run(self._prepare_download)
             async with self._order:
                 await self._order.wait_for(
-                    lambda: self._is_broken or self._pieces_started - self._written < MAX_BUFFERED_PIECES
+                    lambda: self._is_broken or self._pieces_started - self._pieces_written < MAX_BUFFERED_PIECES
                 )
             number, at = self._pieces_started, self._next
             ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _CHUNK)]
@@ -197,13 +197,13 @@ class _Download:
     async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
         async with self._order:
-            await self._order.wait_for(lambda: self._written == number or self._is_broken)
+            await self._order.wait_for(lambda: self._pieces_written == number or self._is_broken)
             if self._is_broken:
                 return
             with translate_disk_errors(self.path):
                 await bridge.run(partial_file.append_chunks, found, self.size)
             self.done = partial_file.file.size
-            self._written += 1
+            self._pieces_written += 1
             self._order.notify_all()
 
     # Methods that run in worker threads
