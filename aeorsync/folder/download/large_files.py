@@ -113,7 +113,7 @@ class _Download:
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
         self._writing: _PartialFile | None = None
-        self._pieces_started = self._pieces_written = self._next = 0
+        self._pieces_started = self._pieces_written = self._next_chunk_index = 0
         self._is_broken = False
         self._lock = asyncio.Lock()
         self._order = asyncio.Condition()
@@ -138,10 +138,10 @@ class _Download:
                 await self._order.wait_for(
                     lambda: self._is_broken or self._pieces_started - self._pieces_written < MAX_BUFFERED_PIECES
                 )
-            number, at = self._pieces_started, self._next
+            number, at = self._pieces_started, self._next_chunk_index
             ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _CHUNK)]
             self._pieces_started += 1
-            self._next += len(ids)
+            self._next_chunk_index += len(ids)
         if not ids or self._is_broken:
             return False
         try:
@@ -269,7 +269,7 @@ class LargeDownload(_Download):
         except BaseException:
             partial_file.file.close()
             raise
-        self.done, self._next = partial_file.file.size, len(partial_file.chunks)
+        self.done, self._next_chunk_index = partial_file.file.size, len(partial_file.chunks)
         return partial_file
 
     def _close_file(self, file: StagedFile) -> None:
