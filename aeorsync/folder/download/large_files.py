@@ -116,7 +116,7 @@ class _Download:
         self._pieces_started = self._pieces_written = self._next_chunk_index = 0
         self._is_broken = False
         self._lock = asyncio.Lock()
-        self._order = asyncio.Condition()
+        self._write_order = asyncio.Condition()
 
     @property
     def path(self) -> str:
@@ -134,8 +134,8 @@ class _Download:
             partial_file = self._writing
             if partial_file is None:
                 partial_file = await bridge.run(self._prepare_download)
-            async with self._order:
-                await self._order.wait_for(
+            async with self._write_order:
+                await self._write_order.wait_for(
                     lambda: self._is_broken or self._pieces_started - self._pieces_written < MAX_BUFFERED_PIECES
                 )
             number, at = self._pieces_started, self._next_chunk_index
@@ -147,9 +147,9 @@ class _Download:
         try:
             await self._write_piece_in_order(partial_file, number, await self._fetch_piece(ids))
         except BaseException:
-            async with self._order:
+            async with self._write_order:
                 self._is_broken = True
-                self._order.notify_all()
+                self._write_order.notify_all()
             raise
         return True
 
@@ -196,15 +196,15 @@ class _Download:
 
     async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
         """Write a piece once those before it are written."""
-        async with self._order:
-            await self._order.wait_for(lambda: self._pieces_written == number or self._is_broken)
+        async with self._write_order:
+            await self._write_order.wait_for(lambda: self._pieces_written == number or self._is_broken)
             if self._is_broken:
                 return
             with translate_disk_errors(self.path):
                 await bridge.run(partial_file.append_chunks, found, self.size)
             self.done = partial_file.file.size
             self._pieces_written += 1
-            self._order.notify_all()
+            self._write_order.notify_all()
 
     # Methods that run in worker threads
 
