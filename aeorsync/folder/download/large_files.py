@@ -112,7 +112,7 @@ class _Download:
         self._ids = split_chunk_ids(step.remote.chunks)
         self._on_disk: ChunkLocations = {}
         self._bases: Bases = {}
-        self._writing: _PartialFile | None = None
+        self._partial_file: _PartialFile | None = None
         self._pieces_started = self._pieces_written = self._next_chunk_index = 0
         self._is_broken = False
         self._lock = asyncio.Lock()
@@ -131,7 +131,7 @@ class _Download:
     async def transfer_piece(self) -> bool:
         """Fetch and write the next piece; return False when none is left."""
         async with self._lock:
-            partial_file = self._writing
+            partial_file = self._partial_file
             if partial_file is None:
                 partial_file = await bridge.run(self._prepare_download)
             async with self._write_order:
@@ -162,7 +162,7 @@ class _Download:
 
         ``step`` gives the target state of the path, whose content must be that of this file.
         """
-        partial_file = self._writing
+        partial_file = self._partial_file
         if partial_file is None or partial_file.file.handle < 0:
             raise StaleError("it will be downloaded again")
         file, folder = partial_file.file, self._folders.parent_of(step.path)
@@ -213,7 +213,7 @@ class _Download:
         self._bases = find_delta_bases(self.step, self._on_disk)
         with translate_disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
-            self._writing = partial_file = self._open_partial_file(self._folders.parent_of(self.path))
+            self._partial_file = partial_file = self._open_partial_file(self._folders.parent_of(self.path))
         return partial_file
 
     def _open_partial_file(self, folder: Directory) -> _PartialFile:
@@ -229,10 +229,10 @@ class _Download:
             return [name for name in names if sources.get(name) is None]
 
     def _verify_and_sync(self) -> None:
-        if self._writing is None:
+        if self._partial_file is None:
             return
-        file = self._writing.file
-        if self._writing.file_hasher.digest() != self.step.remote.content:
+        file = self._partial_file.file
+        if self._partial_file.file_hasher.digest() != self.step.remote.content:
             # All chunks were correct but the file hash is not, so resuming would not help.
             file.close()
             raise CorruptError("the content that the server sent does not match its hash")
@@ -240,7 +240,7 @@ class _Download:
             file.sync()
 
     def _close(self) -> None:
-        partial_file, self._writing = self._writing, None
+        partial_file, self._partial_file = self._partial_file, None
         if partial_file is not None:
             self._close_file(partial_file.file)
         self._folders.close()
