@@ -94,7 +94,7 @@ class OpenDirectories:
     def __init__(self, root: SafeRoot, *, syncs_filesystem: bool = False) -> None:
         """With ``syncs_filesystem``, `sync` makes the whole disk durable, not only names."""
         self._root = root
-        self._held: dict[str, Directory] = {}
+        self._directories: dict[str, Directory] = {}
         self._are_many = syncs_filesystem
 
     def parent_of(self, path: str, *, create: bool = True) -> Directory:
@@ -108,33 +108,33 @@ class OpenDirectories:
             DiskError: The file system reported an error.
         """
         parent = path.rpartition("/")[0]
-        found = self._held.get(parent)
+        found = self._directories.get(parent)
         if found is None:
-            if len(self._held) >= MAX_OPEN_DIRECTORIES:
+            if len(self._directories) >= MAX_OPEN_DIRECTORIES:
                 self._are_many = True
                 if not self._root.has_reliable_sync:
                     self.sync()
                 self.close()
             with translate_disk_errors(parent):
                 found = Directory(self._root.settings, self._walk(parent, create=create), parent)
-            self._held[parent] = found
+            self._directories[parent] = found
         return found
 
     def sync(self) -> None:
         """Make the changed directories durable, or the file system if there are many."""
-        if self._are_many or not should_fsync_each(self._root, len(self._held)):
+        if self._are_many or not should_fsync_each(self._root, len(self._directories)):
             self._root.sync()
             if self._root.has_reliable_sync:
                 return
         with translate_disk_errors(""):
-            for folder in self._held.values():
+            for folder in self._directories.values():
                 folder.sync()
 
     def close(self) -> None:
         """Close all of them; `parent_of` opens them again."""
-        for folder in self._held.values():
+        for folder in self._directories.values():
             os.close(folder.handle)
-        self._held.clear()
+        self._directories.clear()
 
     def _walk(self, path: str, *, create: bool) -> int:
         try:
