@@ -95,7 +95,7 @@ class OpenDirectories:
         """With ``syncs_filesystem``, `sync` makes the whole disk durable, not only names."""
         self._root = root
         self._directories: dict[str, Directory] = {}
-        self._are_many = syncs_filesystem
+        self._syncs_filesystem = syncs_filesystem
 
     def parent_of(self, path: str, *, create: bool = True) -> Directory:
         """Return the parent directory of a path, creating it if it does not exist.
@@ -111,7 +111,7 @@ class OpenDirectories:
         found = self._directories.get(parent)
         if found is None:
             if len(self._directories) >= MAX_OPEN_DIRECTORIES:
-                self._are_many = True
+                self._syncs_filesystem = True
                 if not self._root.has_reliable_sync:
                     self.sync()
                 self.close()
@@ -122,7 +122,7 @@ class OpenDirectories:
 
     def sync(self) -> None:
         """Make the changed directories durable, or the file system if there are many."""
-        if self._are_many or not should_fsync_each(self._root, len(self._directories)):
+        if self._syncs_filesystem or not should_fsync_each(self._root, len(self._directories)):
             self._root.sync()
             if self._root.has_reliable_sync:
                 return
