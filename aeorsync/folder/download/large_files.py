@@ -165,7 +165,7 @@ class _Download:
         partial_file = self._partial_file
         if partial_file is None or partial_file.file.handle < 0:
             raise StaleError("it will be downloaded again")
-        file, folder = partial_file.file, self._folders.parent_of(step.path)
+        file, folder = partial_file.file, self._folders.open_parent(step.path)
         with translate_disk_errors(step.path):
             set_metadata(folder, step, file)
             file.sync()
@@ -213,7 +213,7 @@ class _Download:
         self._bases = find_delta_bases(self.step, self._on_disk)
         with translate_disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
-            self._partial_file = partial_file = self._open_partial_file(self._folders.parent_of(self.path))
+            self._partial_file = partial_file = self._open_partial_file(self._folders.open_parent(self.path))
         return partial_file
 
     def _open_partial_file(self, folder: Directory) -> _PartialFile:

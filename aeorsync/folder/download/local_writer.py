@@ -97,7 +97,7 @@ class OpenDirectories:
         self._directories: dict[str, Directory] = {}
         self._syncs_filesystem = syncs_filesystem
 
-    def parent_of(self, path: str, *, create: bool = True) -> Directory:
+    def open_parent(self, path: str, *, create: bool = True) -> Directory:
         """Return the parent directory of a path, creating it if it does not exist.
 
         Without ``create`` it is not created, as for an entry that is deleted or moved away.
@@ -131,7 +131,7 @@ class OpenDirectories:
                 folder.sync()
 
     def close(self) -> None:
-        """Close all of them; `parent_of` opens them again."""
+        """Close all of them; `open_parent` opens them again."""
         for folder in self._directories.values():
             os.close(folder.handle)
         self._directories.clear()
@@ -201,7 +201,7 @@ class LocalWriter:
         """Create folders, the outer ones first, in place of files and symlinks."""
 
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
-            folder, name = folders.parent_of(download.path), local.name(download.path)
+            folder, name = folders.open_parent(download.path), local.name(download.path)
             if (
                 download.fingerprint is not None
                 and download.fingerprint.kind is not Kind.DIRECTORY
@@ -223,7 +223,7 @@ class LocalWriter:
         """Create symlinks, in place of what is there."""
 
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
-            folder, remote_state = folders.parent_of(download.path), download.remote
+            folder, remote_state = folders.open_parent(download.path), download.remote
             expected = self._prepare_target(folder, download)
             with closing(
                 folder.create_staged_symlink(remote_state.content.decode(), remote_state.mtime_ns)
@@ -239,7 +239,7 @@ class LocalWriter:
         should_fsync = should_fsync_each(self._context.root, len(downloads))
 
         def touch(folders: OpenDirectories, download: Download) -> StateUpdates:
-            folder = folders.parent_of(download.path)
+            folder = folders.open_parent(download.path)
             if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it no longer exists")
             return {
@@ -263,8 +263,8 @@ class LocalWriter:
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
             old, new = (
-                folders.parent_of(source.path, create=False),
-                folders.parent_of(download.path),
+                folders.open_parent(source.path, create=False),
+                folders.open_parent(download.path),
             )
             remote_state, name = download.remote, local.name(download.path)
             content = Content(remote_state.content, source.fingerprint.size, b"")
@@ -293,7 +293,7 @@ class LocalWriter:
 
         def remove(folders: OpenDirectories, step: DeleteLocal) -> StateUpdates:
             try:
-                folder, name = folders.parent_of(step.path, create=False), local.name(step.path)
+                folder, name = folders.open_parent(step.path, create=False), local.name(step.path)
             except NoFolderError:
                 return {step.path: None}
             if step.fingerprint.kind is Kind.DIRECTORY:
@@ -479,7 +479,7 @@ class DownloadBatch:
         for download, file, chunks in self._ready:
             try:
                 with translate_disk_errors(download.path):
-                    folder = self.folders.parent_of(download.path)
+                    folder = self.folders.open_parent(download.path)
                     self.state_updates[download.path] = self._placer.place(
                         folder, download, file, chunks
                     )
@@ -495,7 +495,7 @@ class DownloadBatch:
 
     def _stage(self, sources: ChunkReader, download: Download) -> None:
         data, packed = _assemble(download, sources)
-        folder = self.folders.parent_of(download.path)
+        folder = self.folders.open_parent(download.path)
         with translate_disk_errors(download.path):
             file = folder.create_staged_file()
             try:
