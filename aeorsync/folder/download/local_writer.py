@@ -116,7 +116,7 @@ class OpenDirectories:
                     self.sync()
                 self.close()
             with translate_disk_errors(parent):
-                found = Directory(self._root.settings, self._walk(parent, create=create), parent)
+                found = Directory(self._root.settings, self._open_or_create(parent, create=create), parent)
             self._directories[parent] = found
         return found
 
@@ -136,7 +136,7 @@ class OpenDirectories:
             os.close(folder.handle)
         self._directories.clear()
 
-    def _walk(self, path: str, *, create: bool) -> int:
+    def _open_or_create(self, path: str, *, create: bool) -> int:
         try:
             return self._root.open_descriptor(path)
         except OSError as error:
