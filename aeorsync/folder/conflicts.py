@@ -316,7 +316,7 @@ class _ConflictCopyUpdater:
 
     async def _download_copy(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
-            return (await bridge.run(self._writer.make_links, [download])).get(download.path)
+            return (await bridge.run(self._writer.make_symlinks, [download])).get(download.path)
         return await fetch_file(self._context, self._writer, download)
 
     def _used_names(self) -> set[str] | None:

@@ -219,7 +219,7 @@ class LocalWriter:
 
         return self._apply_each(downloads, make)
 
-    def make_links(self, downloads: Iterable[Download]) -> StateUpdates:
+    def make_symlinks(self, downloads: Iterable[Download]) -> StateUpdates:
         """Create symlinks, in place of what is there."""
 
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:

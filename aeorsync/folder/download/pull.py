@@ -116,7 +116,7 @@ class _Pull:
             [step for step in downloads if not step.has_same_content] if same_content else downloads
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
-        await self._apply_in_batches(self._writer.make_links, links)
+        await self._apply_in_batches(self._writer.make_symlinks, links)
         await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
 
     async def _apply_in_batches(
