@@ -243,7 +243,7 @@ class LocalWriter:
             if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it no longer exists")
             return {
-                download.path: self._touch(
+                download.path: self._update_file_metadata(
                     folder,
                     download,
                     download.fingerprint,
@@ -278,7 +278,7 @@ class LocalWriter:
                 remote_state.executable,
             )
             if is_touched or remote_state.closed or download.granted_bits:
-                synced = self._touch(new, download, fingerprint, chunks, should_fsync=should_fsync)
+                synced = self._update_file_metadata(new, download, fingerprint, chunks, should_fsync=should_fsync)
             else:
                 synced = self._synced_state(fingerprint, download, chunks)
             return {source.path: None, download.path: synced}
@@ -370,7 +370,7 @@ class LocalWriter:
             )
         return None
 
-    def _touch(
+    def _update_file_metadata(
         self,
         folder: Directory,
         download: Download,
