@@ -285,7 +285,7 @@ class LocalWriter:
 
         return self._apply_each(moves, move, syncs_filesystem=not should_fsync)
 
-    def remove(self, removes: Sequence[DeleteLocal]) -> StateUpdates:
+    def delete_entries(self, removes: Sequence[DeleteLocal]) -> StateUpdates:
         """Delete files and symlinks, then the folders that are empty by then, deepest first."""
         leaves = [step for step in removes if step.fingerprint.kind is not Kind.DIRECTORY]
         inner = [step for step in removes if step.fingerprint.kind is Kind.DIRECTORY]

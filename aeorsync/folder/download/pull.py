@@ -328,7 +328,7 @@ class _Pull:
 
     async def _remove(self) -> None:
         removes = list(self._deletes.values())
-        updates = await bridge.run(self._writer.remove, removes)
+        updates = await bridge.run(self._writer.delete_entries, removes)
         await bridge.run(self._context.record_synced, updates)
         for path in updates:
             self._context.stats.deleted_local += 1
