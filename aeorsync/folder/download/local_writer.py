@@ -206,7 +206,7 @@ class LocalWriter:
                 download.fingerprint is not None
                 and download.fingerprint.kind is not Kind.DIRECTORY
             ):
-                self._require_content(
+                self._require_unchanged_content(
                     folder, download.path, download.fingerprint, download.local_content
                 )
                 folder.remove(name, download.fingerprint)
@@ -268,7 +268,7 @@ class LocalWriter:
             )
             remote_state, name = download.remote, local.name(download.path)
             content = Content(remote_state.content, source.fingerprint.size, b"")
-            self._require_content(old, source.path, source.fingerprint, content)
+            self._require_unchanged_content(old, source.path, source.fingerprint, content)
             old.move(local.name(source.path), new, name, source.fingerprint)
             fingerprint = new.fingerprint(name)
             if fingerprint is None:
@@ -303,7 +303,7 @@ class LocalWriter:
                     return {}
             elif folder.fingerprint(name) is not None:
                 synced = self._context.ledger.synced_state(step.path)
-                self._require_content(
+                self._require_unchanged_content(
                     folder, step.path, step.fingerprint, synced.file_content if synced else None
                 )
                 folder.remove(name, step.fingerprint)
@@ -359,7 +359,7 @@ class LocalWriter:
         if download.fingerprint is None:
             return None
         if download.fingerprint.kind is not Kind.DIRECTORY:
-            self._require_content(
+            self._require_unchanged_content(
                 folder, download.path, download.fingerprint, download.local_content
             )
             return download.fingerprint
@@ -393,7 +393,7 @@ class LocalWriter:
         # Setting the time hides a write just before it, so the next scan reads the file.
         return replace(self._synced_state(fingerprint, download, chunks), is_racy=True)
 
-    def _require_content(
+    def _require_unchanged_content(
         self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
     ) -> None:
         """Verify a file's content before it is removed, if timestamps are unreliable."""
