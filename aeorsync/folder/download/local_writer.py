@@ -229,7 +229,7 @@ class LocalWriter:
                 folder.create_staged_symlink(remote_state.content.decode(), remote_state.mtime_ns)
             ) as staged:
                 fingerprint = folder.install_staged(staged, local.name(download.path), expected)
-            return {download.path: self._synced_state(fingerprint, download, b"")}
+            return {download.path: self._installed_state(fingerprint, download, b"")}
 
         # The times of a symlink become durable only with a sync of the whole file system.
         return self._apply_each(downloads, make, syncs_filesystem=True)
@@ -280,7 +280,7 @@ class LocalWriter:
             if is_touched or remote_state.closed or download.granted_bits:
                 synced = self._update_file_metadata(new, download, fingerprint, chunks, should_fsync=should_fsync)
             else:
-                synced = self._synced_state(fingerprint, download, chunks)
+                synced = self._installed_state(fingerprint, download, chunks)
             return {source.path: None, download.path: synced}
 
         return self._apply_each(moves, move, syncs_filesystem=not should_fsync)
@@ -318,7 +318,7 @@ class LocalWriter:
         fingerprint = folder.install_staged(
             file, local.name(download.path), self._prepare_target(folder, download)
         )
-        return self._synced_state(fingerprint, download, chunks)
+        return self._installed_state(fingerprint, download, chunks)
 
     def _apply_each(
         self,
@@ -391,7 +391,7 @@ class LocalWriter:
             should_fsync=should_fsync,
         )
         # Setting the time hides a write just before it, so the next scan reads the file.
-        return replace(self._synced_state(fingerprint, download, chunks), is_racy=True)
+        return replace(self._installed_state(fingerprint, download, chunks), is_racy=True)
 
     def _require_unchanged_content(
         self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
@@ -407,7 +407,7 @@ class LocalWriter:
             self._context.ledger.mark_racy([path])
             raise EntryChangedError(f"{local.printable(path)} was edited meanwhile; it is kept")
 
-    def _synced_state(
+    def _installed_state(
         self, fingerprint: Fingerprint, download: Download, chunks: bytes
     ) -> SyncedState:
         """Return the synced state of an entry that was just installed."""
