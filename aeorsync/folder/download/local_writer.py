@@ -455,7 +455,7 @@ class DownloadBatch:
     ) -> None:
         """Prepare; the caller calls `close`."""
         self.downloads = downloads
-        self.are_few = should_fsync_each(context.root, len(downloads))
+        self.fsyncs_each = should_fsync_each(context.root, len(downloads))
         self.state_updates: StateUpdates = {}
         self.lacking: list[Download] = []
         self._root = context.root
@@ -501,7 +501,7 @@ class DownloadBatch:
             try:
                 file.write(data)
                 set_metadata(folder, download, file)
-                if self.are_few:
+                if self.fsyncs_each:
                     file.sync()
             except BaseException:
                 file.close()

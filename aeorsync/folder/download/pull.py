@@ -275,7 +275,7 @@ class _Pull:
 
     async def _install_batch(self, staged_batch: DownloadBatch) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
-        if staged_batch.are_few:
+        if staged_batch.fsyncs_each:
             await bridge.run(staged_batch.place)
             await bridge.run(staged_batch.folders.sync)
             await self._record_writing(staged_batch)
