@@ -459,7 +459,7 @@ class DownloadBatch:
         self.state_updates: StateUpdates = {}
         self.lacking: list[Download] = []
         self._root = context.root
-        self._placer = writer
+        self._writer = writer
         self.folders = OpenDirectories(context.root)
         self._ready: list[tuple[Download, StagedFile, bytes]] = []
 
@@ -472,7 +472,7 @@ class DownloadBatch:
                 except DamagedChunkError:
                     self.lacking.append(download)
                 except AeorError as error:
-                    self._placer.report_failure(download.path, error)
+                    self._writer.report_failure(download.path, error)
 
     def place(self) -> None:
         """Rename the staged files into place."""
@@ -480,11 +480,11 @@ class DownloadBatch:
             try:
                 with translate_disk_errors(download.path):
                     folder = self.folders.open_parent(download.path)
-                    self.state_updates[download.path] = self._placer.place(
+                    self.state_updates[download.path] = self._writer.place(
                         folder, download, file, chunks
                     )
             except AeorError as error:
-                self._placer.report_failure(download.path, error)
+                self._writer.report_failure(download.path, error)
 
     def close(self) -> None:
         """Delete the files that were not installed, and close the directories."""
