@@ -461,7 +461,7 @@ class DownloadBatch:
         self._root = context.root
         self._writer = writer
         self.folders = OpenDirectories(context.root)
-        self._ready: list[tuple[Download, StagedFile, bytes]] = []
+        self._staged: list[tuple[Download, StagedFile, bytes]] = []
 
     def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are available, under temporary names."""
@@ -476,7 +476,7 @@ class DownloadBatch:
 
     def place(self) -> None:
         """Rename the staged files into place."""
-        for download, file, chunks in self._ready:
+        for download, file, chunks in self._staged:
             try:
                 with translate_disk_errors(download.path):
                     folder = self.folders.open_parent(download.path)
@@ -488,9 +488,9 @@ class DownloadBatch:
 
     def close(self) -> None:
         """Delete the files that were not installed, and close the directories."""
-        for _, file, _ in self._ready:
+        for _, file, _ in self._staged:
             file.close()
-        self._ready.clear()
+        self._staged.clear()
         self.folders.close()
 
     def _stage(self, sources: ChunkReader, download: Download) -> None:
@@ -508,7 +508,7 @@ class DownloadBatch:
                 raise
             os.close(file.handle)  # it keeps its temporary name
             file.handle = -1
-        self._ready.append((download, file, packed))
+        self._staged.append((download, file, packed))
 
 
 def _assemble(download: Download, sources: ChunkReader) -> tuple[bytes, bytes]:
