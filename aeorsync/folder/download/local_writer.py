@@ -463,7 +463,7 @@ class DownloadBatch:
         self.folders = OpenDirectories(context.root)
         self._staged: list[tuple[Download, StagedFile, bytes]] = []
 
-    def stage(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
+    def write_temp_files(self, chunks: Sequence[Chunk], on_disk: ChunkLocations) -> None:
         """Write all files whose chunks are available, under temporary names."""
         with ChunkReader(self._root, chunks, on_disk) as sources:
             for download in self.downloads:

@@ -260,7 +260,7 @@ class _Pull:
         try:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._stages:
-                await bridge.run(staged_batch.stage, chunks, on_disk)
+                await bridge.run(staged_batch.write_temp_files, chunks, on_disk)
             async with self._writes:
                 await bridge.run(interrupted.log_replacements, context.ledger, batch)
                 await self._install_batch(staged_batch)
