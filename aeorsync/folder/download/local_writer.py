@@ -468,7 +468,7 @@ class DownloadBatch:
         with ChunkReader(self._root, chunks, on_disk) as sources:
             for download in self.downloads:
                 try:
-                    self._stage(sources, download)
+                    self._write_temp_file(sources, download)
                 except DamagedChunkError:
                     self.lacking.append(download)
                 except AeorError as error:
@@ -493,7 +493,7 @@ class DownloadBatch:
         self._staged.clear()
         self.folders.close()
 
-    def _stage(self, sources: ChunkReader, download: Download) -> None:
+    def _write_temp_file(self, sources: ChunkReader, download: Download) -> None:
         data, packed = _assemble(download, sources)
         folder = self.folders.open_parent(download.path)
         with translate_disk_errors(download.path):
