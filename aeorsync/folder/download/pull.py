@@ -73,7 +73,7 @@ class _Pull:
         size = sum(step.remote.size for step in self._downloads if not step.has_same_content)
         count = len(self._downloads) + len(self._deletes)
         self._progress = ProgressCounter(Phase.PULL, context.report, count, size)
-        self._stages = asyncio.Lock()
+        self._staging_lock = asyncio.Lock()
         self._writes = asyncio.Lock()
         self._placed: list[DownloadBatch] = []
         self._large: list[Download] = []
@@ -259,7 +259,7 @@ class _Pull:
         staged_batch = DownloadBatch(self._context, self._writer, batch)
         try:
             # One batch at a time: threads that write small files only wait for each other.
-            async with self._stages:
+            async with self._staging_lock:
                 await bridge.run(staged_batch.write_temp_files, chunks, on_disk)
             async with self._writes:
                 await bridge.run(interrupted.log_replacements, context.ledger, batch)
