@@ -74,7 +74,7 @@ class _Pull:
         count = len(self._downloads) + len(self._deletes)
         self._progress = ProgressCounter(Phase.PULL, context.report, count, size)
         self._staging_lock = asyncio.Lock()
-        self._writes = asyncio.Lock()
+        self._install_lock = asyncio.Lock()
         self._placed: list[DownloadBatch] = []
         self._large: list[Download] = []
 
@@ -261,7 +261,7 @@ class _Pull:
             # One batch at a time: threads that write small files only wait for each other.
             async with self._staging_lock:
                 await bridge.run(staged_batch.write_temp_files, chunks, on_disk)
-            async with self._writes:
+            async with self._install_lock:
                 await bridge.run(interrupted.log_replacements, context.ledger, batch)
                 await self._install_batch(staged_batch)
         finally:
