@@ -75,7 +75,7 @@ class _Pull:
         self._progress = ProgressCounter(Phase.PULL, context.report, count, size)
         self._staging_lock = asyncio.Lock()
         self._install_lock = asyncio.Lock()
-        self._placed: list[DownloadBatch] = []
+        self._installed_batches: list[DownloadBatch] = []
         self._large: list[Download] = []
 
     async def run(self) -> None:
@@ -185,7 +185,7 @@ class _Pull:
             await task_group(*(work() for _ in range(MAX_CONCURRENT_PIECES)))
         finally:
             # Record the installed files even after a failure or a cancellation.
-            if self._placed:
+            if self._installed_batches:
                 await self._sync_placed()
         for step in self._large:
             await self._download_large(step)
@@ -282,15 +282,15 @@ class _Pull:
             return
         await self._sync_placed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
-        self._placed.append(staged_batch)
+        self._installed_batches.append(staged_batch)
         await bridge.run(staged_batch.place)
         await bridge.run_shielded(staged_batch.close)
 
     async def _sync_placed(self) -> None:
         """Make staged data and the names of installed files durable, then record those files."""
         await bridge.run(self._context.root.sync)
-        while self._placed:
-            await self._record_writing(self._placed.pop())
+        while self._installed_batches:
+            await self._record_writing(self._installed_batches.pop())
 
     async def _record_writing(self, staged_batch: DownloadBatch) -> None:
         incomplete = {step.path for step in staged_batch.lacking}
