@@ -76,7 +76,7 @@ class _Pull:
         self._staging_lock = asyncio.Lock()
         self._install_lock = asyncio.Lock()
         self._installed_batches: list[DownloadBatch] = []
-        self._large: list[Download] = []
+        self._large_downloads: list[Download] = []
 
     async def run(self) -> None:
         touched = self._context.urgent_changes.own_paths
@@ -187,9 +187,9 @@ class _Pull:
             # Record the installed files even after a failure or a cancellation.
             if self._installed_batches:
                 await self._sync_placed()
-        for step in self._large:
+        for step in self._large_downloads:
             await self._download_large(step)
-        self._large.clear()
+        self._large_downloads.clear()
 
     def _batches(self, downloads: list[Download]) -> Iterator[list[Download]]:
         """Yield batches that are fetched and written at once; set large files aside.
@@ -203,7 +203,7 @@ class _Pull:
             max_bytes = self._context.request_sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
             if step.remote.size > max_bytes or step.path in self._context.transfers.downloads:
-                self._large.append(step)
+                self._large_downloads.append(step)
                 continue
             folders.add(local.parent(step.path))
             is_full = size + step.remote.size > max_bytes or len(folders) > MAX_OPEN_DIRECTORIES
