@@ -87,9 +87,9 @@ class _Pull:
                 self._writer.make_folders, await self._skip_name_collisions(some)
             )
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
-        await self._place_leaves([step for step in leaves if not is_folder(step.fingerprint)])
+        await self._install_files_and_symlinks([step for step in leaves if not is_folder(step.fingerprint)])
         await self._remove()
-        await self._place_leaves([step for step in leaves if is_folder(step.fingerprint)])
+        await self._install_files_and_symlinks([step for step in leaves if is_folder(step.fingerprint)])
 
     def _has_valid_name(self, step: Download) -> bool:
         error_text = names.path_error(step.path)
@@ -108,7 +108,7 @@ class _Pull:
             else downloads
         )
 
-    async def _place_leaves(self, downloads: list[Download]) -> None:
+    async def _install_files_and_symlinks(self, downloads: list[Download]) -> None:
         downloads = await self._skip_name_collisions(downloads)
         same_content = [step for step in downloads if step.has_same_content]
         await self._apply_in_batches(self._writer.touch, same_content)
