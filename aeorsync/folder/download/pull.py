@@ -112,7 +112,7 @@ class _Pull:
         downloads = await self._skip_name_collisions(downloads)
         same_content = [step for step in downloads if step.has_same_content]
         await self._apply_in_batches(self._writer.touch, same_content)
-        downloads = await self._move(
+        downloads = await self._apply_moves(
             [step for step in downloads if not step.has_same_content] if same_content else downloads
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
@@ -129,7 +129,7 @@ class _Pull:
 
     # Moves
 
-    async def _move(self, downloads: list[Download]) -> list[Download]:
+    async def _apply_moves(self, downloads: list[Download]) -> list[Download]:
         """Move the files that need not be fetched, and return the rest."""
         moves, stats = await bridge.run(self._find_moves, downloads), self._context.stats
         for at in range(0, len(moves), MAX_FILES):
