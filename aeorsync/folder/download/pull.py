@@ -117,7 +117,7 @@ class _Pull:
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
         await self._apply_in_batches(self._writer.make_symlinks, links)
-        await self._files([step for step in downloads if step.remote.kind == Kind.FILE])
+        await self._download_files([step for step in downloads if step.remote.kind == Kind.FILE])
 
     async def _apply_in_batches(
         self, apply_batch: Callable[[list[Download]], StateUpdates], downloads: list[Download]
@@ -169,7 +169,7 @@ class _Pull:
 
     # Files
 
-    async def _files(self, downloads: list[Download]) -> None:
+    async def _download_files(self, downloads: list[Download]) -> None:
         waiting = self._batches(downloads)
 
         async def work() -> None:
