@@ -170,7 +170,7 @@ class _Pull:
     # Files
 
     async def _download_files(self, downloads: list[Download]) -> None:
-        waiting = self._batches(downloads)
+        waiting = self._split_into_batches(downloads)
 
         async def work() -> None:
             for batch in waiting:
@@ -191,7 +191,7 @@ class _Pull:
             await self._download_large(step)
         self._large_downloads.clear()
 
-    def _batches(self, downloads: list[Download]) -> Iterator[list[Download]]:
+    def _split_into_batches(self, downloads: list[Download]) -> Iterator[list[Download]]:
         """Yield batches that are fetched and written at once; set large files aside.
 
         A batch is limited in bytes, files and folders.
