@@ -227,7 +227,7 @@ class _Pull:
         if done is not None:
             context.stats.bytes_received += done.context.stats.bytes_received
             if done.step.remote.content == step.remote.content:
-                await self._place_large(done, step)
+                await self._install_large_file(done, step)
                 return
             await done.close()
         queue.start(
@@ -236,7 +236,7 @@ class _Pull:
             lambda: LargeDownload(context.for_background_transfer(), step),
         )
 
-    async def _place_large(self, download: LargeDownload, step: Download) -> None:
+    async def _install_large_file(self, download: LargeDownload, step: Download) -> None:
         updates: StateUpdates = {}
 
         def place() -> None:
