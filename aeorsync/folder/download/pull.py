@@ -186,7 +186,7 @@ class _Pull:
         finally:
             # Record the installed files even after a failure or a cancellation.
             if self._installed_batches:
-                await self._sync_placed()
+                await self._sync_and_record_installed()
         for step in self._large_downloads:
             await self._download_large(step)
         self._large_downloads.clear()
@@ -280,13 +280,13 @@ class _Pull:
             await bridge.run(staged_batch.folders.sync)
             await self._record_writing(staged_batch)
             return
-        await self._sync_placed()
+        await self._sync_and_record_installed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
         self._installed_batches.append(staged_batch)
         await bridge.run(staged_batch.place)
         await bridge.run_shielded(staged_batch.close)
 
-    async def _sync_placed(self) -> None:
+    async def _sync_and_record_installed(self) -> None:
         """Make staged data and the names of installed files durable, then record those files."""
         await bridge.run(self._context.root.sync)
         while self._installed_batches:
