@@ -278,7 +278,7 @@ class _Pull:
         if staged_batch.fsyncs_each:
             await bridge.run(staged_batch.place)
             await bridge.run(staged_batch.folders.sync)
-            await self._record_writing(staged_batch)
+            await self._record_batch(staged_batch)
             return
         await self._sync_and_record_installed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
@@ -290,9 +290,9 @@ class _Pull:
         """Make staged data and the names of installed files durable, then record those files."""
         await bridge.run(self._context.root.sync)
         while self._installed_batches:
-            await self._record_writing(self._installed_batches.pop())
+            await self._record_batch(self._installed_batches.pop())
 
-    async def _record_writing(self, staged_batch: DownloadBatch) -> None:
+    async def _record_batch(self, staged_batch: DownloadBatch) -> None:
         incomplete = {step.path for step in staged_batch.lacking}
         downloads = [step for step in staged_batch.downloads if step.path not in incomplete]
         await self._record(downloads, staged_batch.state_updates)
