@@ -174,7 +174,7 @@ class _Pull:
 
         async def work() -> None:
             for batch in waiting:
-                if fitting := await bridge.run(self._find_fitting, batch):
+                if fitting := await bridge.run(self._filter_by_free_space, batch):
                     await self._download_batch(fitting)
                 if self._context.urgent_changes.is_set:
                     # Later passes fetch these: the server's changes wait in the ledger.
@@ -297,7 +297,7 @@ class _Pull:
         downloads = [step for step in staged_batch.downloads if step.path not in incomplete]
         await self._record(downloads, staged_batch.state_updates)
 
-    def _find_fitting(self, batch: list[Download]) -> list[Download]:
+    def _filter_by_free_space(self, batch: list[Download]) -> list[Download]:
         """Return the files that fit into the free space, and report the others."""
         with suppress(DiskError):
             self._context.root.require_free_space("", sum(step.remote.size for step in batch))
