@@ -88,7 +88,7 @@ class _Pull:
             )
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._install_files_and_symlinks([step for step in leaves if not is_folder(step.fingerprint)])
-        await self._remove()
+        await self._apply_deletions()
         await self._install_files_and_symlinks([step for step in leaves if is_folder(step.fingerprint)])
 
     def _has_valid_name(self, step: Download) -> bool:
@@ -326,7 +326,7 @@ class _Pull:
 
     # Deletions
 
-    async def _remove(self) -> None:
+    async def _apply_deletions(self) -> None:
         removes = list(self._deletes.values())
         updates = await bridge.run(self._writer.delete_entries, removes)
         await bridge.run(self._context.record_synced, updates)
