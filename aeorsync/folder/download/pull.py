@@ -125,7 +125,7 @@ class _Pull:
         for at in range(0, len(downloads), MAX_FILES):
             some = downloads[at : at + MAX_FILES]
             await bridge.run(interrupted.log_replacements, self._context.ledger, some)
-            await self._record(some, await bridge.run(apply_batch, some))
+            await self._record_and_report(some, await bridge.run(apply_batch, some))
 
     # Moves
 
@@ -249,7 +249,7 @@ class _Pull:
             await bridge.run(place)
         finally:
             await download.close()
-        await self._record([step], updates)
+        await self._record_and_report([step], updates)
 
     async def _download_batch(self, batch: list[Download], *, is_retry: bool = False) -> None:
         context = self._context
@@ -295,7 +295,7 @@ class _Pull:
     async def _record_batch(self, staged_batch: DownloadBatch) -> None:
         incomplete = {step.path for step in staged_batch.lacking}
         downloads = [step for step in staged_batch.downloads if step.path not in incomplete]
-        await self._record(downloads, staged_batch.state_updates)
+        await self._record_and_report(downloads, staged_batch.state_updates)
 
     def _filter_by_free_space(self, batch: list[Download]) -> list[Download]:
         """Return the files that fit into the free space, and report the others."""
@@ -338,7 +338,7 @@ class _Pull:
 
     # Recording results
 
-    async def _record(self, downloads: list[Download], updates: StateUpdates) -> None:
+    async def _record_and_report(self, downloads: list[Download], updates: StateUpdates) -> None:
         await bridge.run(self._record_done, downloads, updates)
         size = 0
         for step in downloads:
