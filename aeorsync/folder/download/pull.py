@@ -339,7 +339,7 @@ class _Pull:
     # Recording results
 
     async def _record_and_report(self, downloads: list[Download], updates: StateUpdates) -> None:
-        await bridge.run(self._record_done, downloads, updates)
+        await bridge.run(self._record_in_ledger, downloads, updates)
         size = 0
         for step in downloads:
             size += 0 if step.has_same_content else step.remote.size
@@ -349,7 +349,7 @@ class _Pull:
         if downloads:
             self._progress.add(len(downloads), size)
 
-    def _record_done(self, downloads: list[Download], updates: StateUpdates) -> None:
+    def _record_in_ledger(self, downloads: list[Download], updates: StateUpdates) -> None:
         with self._context.ledger.transaction():
             self._context.record_synced(updates)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.

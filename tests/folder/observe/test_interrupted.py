@@ -80,7 +80,7 @@ def test_an_unrecorded_download_is_deleted_if_it_was_deleted_remotely(
 def test_an_unrecorded_download_does_not_conflict_with_later_versions(
     a: Person, b: Person, kind: Kind, *, was_there: bool
 ) -> None:
-    whole = _Pull._record_done
+    whole = _Pull._record_in_ledger
 
     def refused(self: _Pull, takes: list[Download], done: StateUpdates) -> None:
         if any(take.remote.kind == kind for take in takes):
@@ -98,7 +98,7 @@ def test_an_unrecorded_download_does_not_conflict_with_later_versions(
         write("before")
         b.sync()
     write("first")
-    with patch.object(_Pull, "_record_done", refused), pytest.raises(UnavailableError):
+    with patch.object(_Pull, "_record_in_ledger", refused), pytest.raises(UnavailableError):
         b.sync()
     placed = "link" if kind is Kind.SYMLINK else "a"
     assert tree(a.path)[placed] == tree(b.path)[placed]
