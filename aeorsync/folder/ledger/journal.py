@@ -137,14 +137,14 @@ class NamedRecord(Generic[T]):
 
     def __init__(self, name: str, codec: TextCodec[T]) -> None:
         self._kind, self._key = _split_kind_and_key(name)
-        self._form = codec
+        self._codec = codec
 
     def __get__(self, journal: "Journal", _: type) -> T | None:
         text = journal.texts.get(self._kind, self._key)
-        return None if text is None else self._form.decode(text)
+        return None if text is None else self._codec.decode(text)
 
     def __set__(self, journal: "Journal", value: T | None) -> None:
-        text = None if value is None else self._form.encode(value)
+        text = None if value is None else self._codec.encode(value)
         journal.texts.write(self._kind, {self._key: text})
 
 
