@@ -154,7 +154,7 @@ class PathRecords(Generic[T]):
     def __init__(self, texts: _RecordCache, kind: str, codec: TextCodec[T]) -> None:
         self._texts = texts
         self._kind = f"{kind} "
-        self._form = codec
+        self._codec = codec
 
     def __contains__(self, path: str) -> bool:
         return self._texts.get(self._kind, path) is not None
@@ -165,18 +165,18 @@ class PathRecords(Generic[T]):
     def get(self, path: str) -> T | None:
         """Return the value of a path; None if it has none."""
         text = self._texts.get(self._kind, path)
-        return None if text is None else self._form.decode(text)
+        return None if text is None else self._codec.decode(text)
 
     def all(self) -> dict[str, T]:
         """Return all values, sorted by path."""
         return {
-            path: self._form.decode(text) for path, text in self._texts.all(self._kind).items()
+            path: self._codec.decode(text) for path, text in self._texts.all(self._kind).items()
         }
 
     def update(self, values: Mapping[str, T | None]) -> None:
         """Store the values of the given paths. None removes a value."""
         texts = {
-            path: None if one is None else self._form.encode(one) for path, one in values.items()
+            path: None if one is None else self._codec.encode(one) for path, one in values.items()
         }
         self._texts.write(self._kind, texts)
 
