@@ -300,7 +300,7 @@ class Journal:
     server_in_doubt = NamedRecord("doubt", FLAG)
     """Whether the server may be a different one than before. This stays set while changes from
     such a server are pending (`observe.changes`), or until the user releases them."""
-    remote_gone = NamedRecord("remote-gone", FLAG)
+    remote_root_gone = NamedRecord("remote-gone", FLAG)
     """Whether the synced path itself is gone from the server (`plan.deletion_limit`)."""
 
     # The folder

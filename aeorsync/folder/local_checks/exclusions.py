@@ -273,7 +273,7 @@ async def require_not_converted(context: PassContext) -> None:
     The server would reject the files, but only after receiving their names and contents.
     """
     if not context.scope.prefix or not await bridge.run(
-        lambda: context.ledger.journal.remote_gone
+        lambda: context.ledger.journal.remote_root_gone
     ):
         return
     top = TreePath(context.scope.absolute(""))

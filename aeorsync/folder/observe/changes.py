@@ -270,7 +270,7 @@ class RemoteChangeReader:
         top, changes = self._context.scope.prefix, page.changes
         self._has_top |= not top or any(one.path == top for one in changes.directories_added)
         if any(one.path == top for one in changes.directories_deleted):
-            self._journal.remote_gone = True
+            self._journal.remote_root_gone = True
 
     def _learn_permissions(
         self, path: str, synced: SyncedState | None, state: RemoteState | None
@@ -347,7 +347,7 @@ class RemoteChangeReader:
         gone = [path for path, _ in self._ledger.below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_top):
-            self._journal.remote_gone = True
+            self._journal.remote_root_gone = True
         self._journal.made.clear()
         self._ledger.clear_pending(stale)
         self._ledger.add_pending(dict.fromkeys(gone, b""))

@@ -241,7 +241,7 @@ class DeletionGuard:
         self._summaries = {hold.side: hold for hold in self._journal.holds or []}
         if self._scanned is None and not self._options.dry_run:
             self._ledger.recent.expire(self._now_ms)
-        if self._journal.remote_gone and self._stop_for_missing_path():
+        if self._journal.remote_root_gone and self._stop_for_missing_path():
             return None
         if self._journal.server_in_doubt:
             self._check_server()
@@ -489,7 +489,7 @@ class DeletionGuard:
             x in options.confirmed_paths or held_flags.get(x) for x in files
         ):
             if not options.dry_run:
-                self._journal.remote_gone = None
+                self._journal.remote_root_gone = None
             return False
         root = self._context.root.path
         message = (

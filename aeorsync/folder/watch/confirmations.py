@@ -50,7 +50,7 @@ def _awaits_confirmation(ledger: Ledger) -> bool:
     """Whether the folder has a hold that a confirmation on another machine can end. Blocking."""
     journal = ledger.journal
     if (
-        journal.remote_gone or journal.server_in_doubt
+        journal.remote_root_gone or journal.server_in_doubt
     ):  # only this machine's user decides about these
         return False
     return any(hold.side is Side.LOCAL for hold in journal.holds or ())
