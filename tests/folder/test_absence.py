@@ -360,7 +360,7 @@ def test_after_an_option_change_only_restorable_deletions_are_synced(
     assert a.names == (["y"] if before.delete_local else ["x", "y"])
     if is_older:
         with Ledger(a.ledger) as ledger:
-            ledger.journal.deletions = None  # older clients did not record this
+            ledger.journal.deletion_flags = None  # older clients did not record this
     dry = a.sync(Options(dry_run=True))
     assert (dry.changes, dry.deleted_local, dry.deleted_remote) == (1, not before.delete_local, 0)
     sync(a, b)

@@ -320,7 +320,7 @@ class Journal:
     """Digest of the patterns in the options."""
     ignore_files = NamedRecord("ignore-files", as_json(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
-    deletions = NamedRecord("deletions", TEXT)
+    deletion_flags = NamedRecord("deletions", TEXT)
     """Which directions of deletions were synced (`local_checks.state_reset`)."""
     limit = NamedRecord("limit", TEXT)
     """The `DeleteLimit` of the last pass. Raising it for a single run counts as a confirmation."""

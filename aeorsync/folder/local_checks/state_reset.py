@@ -95,7 +95,7 @@ def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
 def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
     """Return the reasons to discard synced state. Blocking."""
     now = deletion_flags(options)
-    before = ledger.journal.deletions or _legacy_deletion_flags(ledger)
+    before = ledger.journal.deletion_flags or _legacy_deletion_flags(ledger)
     return ResetReasons(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
 
 

@@ -194,7 +194,7 @@ class ChangeCollector:
             state_reset.discard_unreliable(ledger, needed, local_changes)
             self._problems[:] = problems
         if not self._options.dry_run:
-            ledger.journal.deletions = state_reset.deletion_flags(self._options)
+            ledger.journal.deletion_flags = state_reset.deletion_flags(self._options)
         pair.is_rolled_back = age is not RelativeAge.SAME
         if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"
