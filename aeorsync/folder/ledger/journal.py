@@ -322,7 +322,7 @@ class Journal:
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
     deletion_flags = NamedRecord("deletions", TEXT)
     """Which directions of deletions were synced (`local_checks.state_reset`)."""
-    limit = NamedRecord("limit", TEXT)
+    delete_limit = NamedRecord("limit", TEXT)
     """The `DeleteLimit` of the last pass. Raising it for a single run counts as a confirmation."""
     fresh_start = NamedRecord("fresh-start", NUMBER)
     """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in

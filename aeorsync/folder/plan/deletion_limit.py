@@ -335,7 +335,7 @@ class DeletionGuard:
         """Decide about the deletions that nobody has confirmed so far."""
         paths = {one.path for one in count.planned}
         limit = self._options.max_delete
-        previous = DeleteLimit.parse(self._journal.limit or str(limit))
+        previous = DeleteLimit.parse(self._journal.delete_limit or str(limit))
         since = count.exceeded_since(limit, BURST_MS if self._is_watching else 0)
         if paths <= self._options.confirmed_paths:
             decision.confirmed |= paths
@@ -592,7 +592,7 @@ class DeletionGuard:
             kept = {side: hold for side, hold in self._summaries.items() if waiting[side]}
             journal.holds = [*(kept | {hold.side: hold for hold in summaries}).values()] or None
             if stops or not self._context.remaining.needs_full_pass:
-                journal.limit = str(self._options.max_delete)
+                journal.delete_limit = str(self._options.max_delete)
             for decision in () if stops or self._ledger.is_empty() else decisions:
                 added = self._planned_additions(decision.side)
                 recent.record_additions(decision.side, added, self._now_ms)
