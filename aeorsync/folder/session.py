@@ -337,7 +337,7 @@ class FolderSync:
             ledger.require_file()
             ledger.detect_external_writes()
             rescan, ledger.journal.rescan = ledger.journal.rescan, None
-            return bool(rescan or ledger.journal.released)
+            return bool(rescan or ledger.journal.has_new_releases)
 
         while True:
             await asyncio.sleep(RELEASE_POLL_S)

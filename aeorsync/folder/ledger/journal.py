@@ -11,7 +11,7 @@ change, and unknown records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `forged`, `released`, `withheld`, `rescan`) and a client that is identifying its cluster
+(`held`, `forged`, `has_new_releases`, `withheld`, `rescan`) and a client that is identifying its cluster
 (`cluster`) write while another client runs. That client detects it with
 `LedgerFile.detect_external_writes`.
 
@@ -342,7 +342,7 @@ class Journal:
     """How many changes of the server still had to be applied after the last pass."""
     holds = NamedRecord("holds", as_json(list[Hold]))
     """A summary of `held` for each side."""
-    released = NamedRecord("released", FLAG)
+    has_new_releases = NamedRecord("released", FLAG)
     """Whether the user has released deletions in `held` that no pass has processed."""
     rescan = NamedRecord("rescan", FLAG)
     """Whether the user has released `withheld` paths that no watching client has processed."""

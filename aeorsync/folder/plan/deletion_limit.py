@@ -547,7 +547,7 @@ class DeletionGuard:
         """Hold paths until they are released. An earlier release does not apply to them."""
         with self._ledger.transaction():
             self._journal.held.update(dict.fromkeys(paths, False))
-            self._journal.released = None
+            self._journal.has_new_releases = None
 
     def _stop(self, message: str, paths: Iterable[str], question: str = "") -> None:
         """Raise `MassDeletionError`; a dry run only reports it."""
@@ -622,7 +622,7 @@ class DeletionGuard:
         journal.held.update(held_flags)
         self._has_held_paths = bool(journal.held)
         if self._scanned is None and not released_since:
-            journal.released = None
+            journal.has_new_releases = None
         was_holding = not all(stored.values())
         is_holding = any(decision.held for decision in decisions)
         if self._scanned is not None and was_holding and not is_holding:

@@ -66,7 +66,7 @@ def release(ledger: Ledger, side: Side) -> int:
         held = held_paths(ledger)[side]
         if held:
             ledger.journal.held.update(dict.fromkeys(held, True))
-            ledger.journal.released = True
+            ledger.journal.has_new_releases = True
     return len(held)
 
 
@@ -79,7 +79,7 @@ def release_forged(ledger: Ledger) -> int:
         ]
         if paths:
             ledger.journal.forged.update(dict.fromkeys(paths, True))
-            ledger.journal.released = True
+            ledger.journal.has_new_releases = True
     return len(paths)
 
 
