@@ -336,7 +336,7 @@ class FolderSync:
             self._open_pair.root.require_present()
             ledger.require_file()
             ledger.detect_external_writes()
-            rescan, ledger.journal.rescan = ledger.journal.rescan, None
+            rescan, ledger.journal.needs_rescan = ledger.journal.needs_rescan, None
             return bool(rescan or ledger.journal.has_new_releases)
 
         while True:

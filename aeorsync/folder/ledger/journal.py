@@ -11,7 +11,7 @@ change, and unknown records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `forged`, `has_new_releases`, `withheld`, `rescan`) and a client that is identifying its cluster
+(`held`, `forged`, `has_new_releases`, `withheld`, `needs_rescan`) and a client that is identifying its cluster
 (`cluster`) write while another client runs. That client detects it with
 `LedgerFile.detect_external_writes`.
 
@@ -344,7 +344,7 @@ class Journal:
     """A summary of `held` for each side."""
     has_new_releases = NamedRecord("released", FLAG)
     """Whether the user has released deletions in `held` that no pass has processed."""
-    rescan = NamedRecord("rescan", FLAG)
+    needs_rescan = NamedRecord("rescan", FLAG)
     """Whether the user has released `withheld` paths that no watching client has processed."""
 
     def __init__(self, file: LedgerFile) -> None:

@@ -237,7 +237,7 @@ def release(ledger: Ledger, path: str) -> list[str]:
         paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
         if paths:
             ledger.journal.withheld.remove(paths)
-            ledger.journal.rescan = True
+            ledger.journal.needs_rescan = True
     return paths
 
 
