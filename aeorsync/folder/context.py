@@ -232,7 +232,7 @@ class PassContext(msgspec.Struct):
             expected = self._expected_changes(sent, reply, states) if cursor is None else {}
             journal.made.update({path: expected.get(path) for path in states})
             self.record_scanned_as_synced(states)
-            journal.sent.remove([op])
+            journal.unconfirmed_commits.remove([op])
             if cursor is not None:
                 journal.cursor = cursor
 

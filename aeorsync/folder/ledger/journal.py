@@ -352,7 +352,7 @@ class Journal:
 
         # Operations that were started and may not have completed
 
-        self.sent = PathRecords(texts, "sent", as_json(list[SentChange]))
+        self.unconfirmed_commits = PathRecords(texts, "sent", as_json(list[SentChange]))
         """Commits without a response, by ID, with the states to record if they succeeded."""
         self.made = PathRecords(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""

@@ -142,7 +142,7 @@ def discard_unreliable(
             if found.copy is not None:
                 ledger.drop_copy(found.path)
         if is_old:
-            journal.sent.clear()
+            journal.unconfirmed_commits.clear()
             journal.conflicts.clear()
             journal.tombstones.clear()
         if is_old or reasons.remote_deletes_enabled:

@@ -122,7 +122,7 @@ class RemoteChangeReader:
             changed |= await self._read_changes(None, doubts=False)
         if self._unconfirmed:
             # All changes were read, so commits that were not recognized in them never arrived.
-            await bridge.run(self._journal.sent.clear)
+            await bridge.run(self._journal.unconfirmed_commits.clear)
         self._report.paths = changed
         return self._report
 

@@ -53,14 +53,14 @@ def log_commit(context: PassContext, sent: list[SentChange]) -> str:
     """
     context.stats.commits += 1
     op = f"{context.began_ns:016x}{context.stats.commits:06x}{randomness.token_hex(8)}"
-    context.ledger.journal.sent.update({op: sent})
+    context.ledger.journal.unconfirmed_commits.update({op: sent})
     return op
 
 
 async def recover_commits(context: PassContext) -> dict[str, list[SentChange]]:
     """Query commits that got no response. Return the changes of unknown ones, by path."""
     unconfirmed: dict[str, list[SentChange]] = {}
-    for op, rows in (await bridge.run(context.ledger.journal.sent.all)).items():
+    for op, rows in (await bridge.run(context.ledger.journal.unconfirmed_commits.all)).items():
         try:
             reply = await context.server.committed(op)
         except NotFoundError:

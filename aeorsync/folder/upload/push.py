@@ -211,7 +211,7 @@ class _Push:
     def _known_cursor(self) -> str | None:
         """Return the cursor, if the server has only our next commits to report on these paths."""
         ledger = self._context.ledger
-        if ledger.journal.sent or not self._paths.isdisjoint(ledger.conflicted()):
+        if ledger.journal.unconfirmed_commits or not self._paths.isdisjoint(ledger.conflicted()):
             # A later cursor would skip the report of a commit that got no response.
             return None
         return ledger.journal.cursor
@@ -293,7 +293,7 @@ class _Push:
             except AeorError as error:
                 if not _is_refusal(error):
                     raise  # it may have succeeded; the next pass checks the log
-                await bridge.run(self._context.ledger.journal.sent.remove, [op])
+                await bridge.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
                 if isinstance(error, FullError):
                     batch, chunks = self._without_files(batch, error), []
                 else:
