@@ -385,4 +385,4 @@ def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: Diary) -> None:
     home.sync()
     assert home.names == ["dropped", "keep"]
     with Ledger(home.ledger) as ledger:
-        assert not ledger.journal.stale
+        assert not ledger.journal.stale_copies

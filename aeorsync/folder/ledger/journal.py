@@ -381,6 +381,6 @@ class Journal:
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
         self.withheld = PathRecords(texts, "withheld", NUMBER)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
-        self.stale = PathRecords(texts, "stale", as_json(tuple[str, str]))
+        self.stale_copies = PathRecords(texts, "stale", as_json(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
         self.tombstones = Tombstones(file, texts)

@@ -129,7 +129,7 @@ class StaleCopyFinder:
         if not is_full:
             self._postpone_git_bookkeeping()
             return False, {}, []
-        earlier = journal.stale.all() if self._deletes else {}
+        earlier = journal.stale_copies.all() if self._deletes else {}
         since_ms = journal.fresh_start
         # A restore uploads what is here first, and then decides about it.
         if since_ms is None or self._options.restore is not None:
@@ -243,7 +243,7 @@ class StaleCopyFinder:
         with self._context.ledger.transaction():
             self._context.ledger.forget(paths)
             self._context.ledger.clear_pending(paths)
-            self._journal.stale.remove(paths)
+            self._journal.stale_copies.remove(paths)
 
     # Comparing; all of it is blocking
 
@@ -337,7 +337,7 @@ class StaleCopyFinder:
         with context.ledger.transaction(durable=bool(stale)):
             context.ledger.record(synced)
             context.ledger.add_pending(deletions)
-            self._journal.stale.update(stale)
+            self._journal.stale_copies.update(stale)
             self._journal.fresh_start = None
         self._rows |= deletions
 
@@ -387,9 +387,9 @@ class StaleCopyFinder:
 def report_removed(context: PassContext) -> None:
     """Report the stale copies that this pass deleted, and remove their records. Blocking."""
     ledger = context.ledger
-    stale = ledger.journal.stale.all() if ledger.journal.stale else {}
+    stale = ledger.journal.stale_copies.all() if ledger.journal.stale_copies else {}
     ended = {path: kept for path, kept in stale.items() if ledger.pending_at(path) != b""}
-    ledger.journal.stale.remove(ended)
+    ledger.journal.stale_copies.remove(ended)
     removed = [
         path
         for path in sorted(ended.keys() & context.stats.synced_paths)
