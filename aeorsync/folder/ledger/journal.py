@@ -140,12 +140,12 @@ class NamedRecord(Generic[T]):
         self._codec = codec
 
     def __get__(self, journal: "Journal", _: type) -> T | None:
-        text = journal.texts.get(self._kind, self._key)
+        text = journal.record_cache.get(self._kind, self._key)
         return None if text is None else self._codec.decode(text)
 
     def __set__(self, journal: "Journal", value: T | None) -> None:
         text = None if value is None else self._codec.encode(value)
-        journal.texts.write(self._kind, {self._key: text})
+        journal.record_cache.write(self._kind, {self._key: text})
 
 
 class PathRecords(Generic[T]):
@@ -348,7 +348,7 @@ class Journal:
     """Whether the user has released `withheld` paths that no watching client has processed."""
 
     def __init__(self, file: LedgerFile) -> None:
-        self.texts = texts = _RecordCache(file)
+        self.record_cache = texts = _RecordCache(file)
 
         # Operations that were started and may not have completed
 
