@@ -75,7 +75,7 @@ class Ledger(LedgerFile):
         super().__init__(path, read_only=read_only)
         self.journal = Journal(self)
         self.recent = RecentChanges(self)
-        self._numbers: OrderedDict[str, int] = OrderedDict()
+        self._directory_ids: OrderedDict[str, int] = OrderedDict()
         self._copies: dict[str, ConflictCopy] | None = None
         self._read_at = self.cache_epoch
 
@@ -320,7 +320,7 @@ class Ledger(LedgerFile):
     def _refresh(self) -> None:
         """Clear the caches if they may be outdated. The caller must hold the lock."""
         if self._read_at != self.cache_epoch:
-            self._numbers.clear()
+            self._directory_ids.clear()
             self._copies = None
             self._read_at = self.cache_epoch
 
@@ -331,7 +331,7 @@ class Ledger(LedgerFile):
         """
         with self.lock:
             self._refresh()
-            number = self._numbers.get(path)
+            number = self._directory_ids.get(path)
             if number is None:
                 rows = self.select("SELECT id FROM folders WHERE path = ?", (path,))
                 if not (rows or create):
@@ -339,9 +339,9 @@ class Ledger(LedgerFile):
                 if not rows:  # without RETURNING, which needs SQLite 3.35
                     self._db.execute("INSERT INTO folders (path) VALUES (?)", (path,))
                     rows = self.select("SELECT last_insert_rowid()")
-                number = self._numbers[path] = int(rows[0][0])
-                if len(self._numbers) > _CACHE_SIZE:
-                    self._numbers.popitem(last=False)
+                number = self._directory_ids[path] = int(rows[0][0])
+                if len(self._directory_ids) > _CACHE_SIZE:
+                    self._directory_ids.popitem(last=False)
             if create:
                 self._clear_digests([number])
             return number
