@@ -77,7 +77,7 @@ class Ledger(LedgerFile):
         self.recent = RecentChanges(self)
         self._directory_ids: OrderedDict[str, int] = OrderedDict()
         self._copies: dict[str, ConflictCopy] | None = None
-        self._read_at = self.cache_epoch
+        self._cached_epoch = self.cache_epoch
 
     # Synced state
 
@@ -319,10 +319,10 @@ class Ledger(LedgerFile):
 
     def _refresh(self) -> None:
         """Clear the caches if they may be outdated. The caller must hold the lock."""
-        if self._read_at != self.cache_epoch:
+        if self._cached_epoch != self.cache_epoch:
             self._directory_ids.clear()
             self._copies = None
-            self._read_at = self.cache_epoch
+            self._cached_epoch = self.cache_epoch
 
     def _folder(self, path: str, *, create: bool = False) -> int:
         """Return the ID of a directory, or -1 if it has none.
