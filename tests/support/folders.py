@@ -79,7 +79,7 @@ class World:
                 agreed = SyncedState(
                     one.fingerprint, one.mtime_ns, content, chunks, is_racy=one.is_racy
                 )
-                self.ledger.record([(path, agreed)])
+                self.ledger.record_synced([(path, agreed)])
 
 
 def put(folder: Directory, name: str, expected: Fingerprint | None, text: str = "theirs") -> None:

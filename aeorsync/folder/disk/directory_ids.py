@@ -69,7 +69,7 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
         known = [
             (path, synced) for path, synced in rows if synced and synced.kind is Kind.DIRECTORY
         ]
-        ledger.record((path, replace(synced, mtime_ns=ids[path])) for path, synced in known)
+        ledger.record_synced((path, replace(synced, mtime_ns=ids[path])) for path, synced in known)
 
 
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:

@@ -594,7 +594,7 @@ def _move_records(ledger: Ledger, old: str, new: str) -> None:
             for path, synced in ledger.below(old)
         ]
         ledger.forget_below(old)
-        ledger.record(known)
+        ledger.record_synced(known)
         # Treat a path as deleted unless the server has reported it under the new name.
         unreported = [path for path, _ in known if ledger.pending_at(path) is None]
         ledger.add_pending(dict.fromkeys(unreported, b""))

@@ -5,9 +5,9 @@ a crash leaves the state from before or after it, and a pass can be repeated.
 
     table        one row per                           written by
     -----        -----------                           ----------
-    folders      directory with synced entries         `record`, `store_digests`
-    entries      path (`SyncedState`)                  `record`, `forget`
-    permissions  entry with known read permissions     `record`
+    folders      directory with synced entries         `record_synced`, `store_digests`
+    entries      path (`SyncedState`)                  `record_synced`, `forget`
+    permissions  entry with known read permissions     `record_synced`
     copies       conflict copy (`ConflictCopy`)        `add_copy`, `drop_copy`
     pending      remote change not yet applied         `add_pending`, `clear_pending`
     partials     interrupted download                  `begin_part`, `end_part`
@@ -81,7 +81,7 @@ class Ledger(LedgerFile):
 
     # Synced state
 
-    def record(self, synced: Iterable[tuple[str, SyncedState]]) -> None:
+    def record_synced(self, synced: Iterable[tuple[str, SyncedState]]) -> None:
         """Store the synced states of the given paths."""
         with self.transaction():
             parent, folder = "", -1

@@ -239,7 +239,7 @@ async def record_as_outdated(
 
     def record() -> None:
         with context.ledger.transaction():
-            context.ledger.record(states)
+            context.ledger.record_synced(states)
             context.ledger.add_pending(gone)
 
     if states:

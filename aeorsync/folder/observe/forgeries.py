@@ -216,12 +216,12 @@ def _apply_releases(
                     context.remaining.retry_paths.add(at)
             if not sends:
                 if synced is not None:
-                    ledger.record([(path, replace(synced, version=""))])
+                    ledger.record_synced([(path, replace(synced, version=""))])
                 continue
             text = strip_mark(state.base) if state else ""
             base = str(Marked(text, history))
             fingerprint = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
-            ledger.record(
+            ledger.record_synced(
                 [
                     (
                         path,

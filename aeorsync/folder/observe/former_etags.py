@@ -38,7 +38,7 @@ class FormerETags:
             return
         synced = self._ledger.synced_state(path)
         if synced is not None and have_same_vector(_unquote(former), _unquote(state.base)):
-            self._ledger.record([(path, replace(synced, base=state.base))])
+            self._ledger.record_synced([(path, replace(synced, base=state.base))])
 
 
 def _unquote(etag: str) -> str:

@@ -97,7 +97,7 @@ def match_sent_change(
         for shown, base in versions:
             known = row.to_synced_state(base, shown.version) if row.matches_remote(shown) else None
             if known is not None:
-                context.ledger.record([(path, known)])
+                context.ledger.record_synced([(path, known)])
                 return True
     return is_dropped
 

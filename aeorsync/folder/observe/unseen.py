@@ -285,7 +285,7 @@ def _restore_hidden(context: PassContext, seen: Mapping[str, SyncedState]) -> No
         ):
             there.append((path, was))
     with context.ledger.transaction():
-        context.ledger.record(there)
+        context.ledger.record_synced(there)
         context.ledger.journal.hidden.remove(seen)
         context.ledger.journal.cursor = None
 

@@ -212,7 +212,7 @@ class _RepositoryMerge:
             if shown is not None and path in self._local_changes:
                 fingerprint = Fingerprint(Kind.FILE, shown.size, executable=shown.executable)
                 synced = shown.to_synced_state(fingerprint, None)
-                self._context.ledger.record([(path, synced)])
+                self._context.ledger.record_synced([(path, synced)])
                 self._local_changes[path] = replace(self._local_changes[path], synced=synced)
 
     def _remote_file(self, name: str) -> RemoteState | None:

@@ -335,7 +335,7 @@ class StaleCopyFinder:
             return
         deletions = dict.fromkeys(stale, b"")
         with context.ledger.transaction(durable=bool(stale)):
-            context.ledger.record(synced)
+            context.ledger.record_synced(synced)
             context.ledger.add_pending(deletions)
             self._journal.stale_copies.update(stale)
             self._journal.fresh_start = None

@@ -111,7 +111,7 @@ class ChangeCollector:
         # This must follow the cleanup, which identifies temporary files by the synced state.
         downloads = self._unrecorded_downloads
         if downloads:
-            self._ledger.record(downloads.items())
+            self._ledger.record_synced(downloads.items())
         if interrupted.forget_replaced(self._ledger, pair.root) or has_cleaned or downloads:
             return self._run_scan()
         return scanned

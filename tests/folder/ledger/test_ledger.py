@@ -31,7 +31,7 @@ def file(data: bytes = b"bytes") -> SyncedState:
 
 def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
     link = SyncedState(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
-    ledger.record([("a", SyncedState(FOLDER)), ("a/file", file()), ("a/link", link)])
+    ledger.record_synced([("a", SyncedState(FOLDER)), ("a/file", file()), ("a/link", link)])
     ledger.close()
     with Ledger(ledger.path) as again:
         assert again.synced_state("a/file") == file()
@@ -44,29 +44,29 @@ def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
 
 def test_paths_below_a_directory_exclude_siblings_with_the_same_prefix(ledger: Ledger) -> None:
     paths = ["a", "a/b", "a/b/c", "a b", "a b/c", "a0", "a0/c", "a-", "a-/c"]
-    ledger.record((path, file()) for path in paths)
+    ledger.record_synced((path, file()) for path in paths)
     assert [path for path, _ in ledger.below("a")] == ["a/b", "a/b/c"]
     ledger.forget_below("a")
     assert [path for path, _ in ledger.below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
 
 
 def test_a_transaction_is_atomic(ledger: Ledger) -> None:
-    ledger.record([("a/kept", file())])
+    ledger.record_synced([("a/kept", file())])
     with suppress(RuntimeError), ledger.transaction():
-        ledger.record([("b/new", file())])
+        ledger.record_synced([("b/new", file())])
         ledger.journal.cursor = "later"
         raise RuntimeError
     assert ledger.synced_state("b/new") is None
     assert ledger.journal.cursor is None
-    ledger.record([("b/new", file())])
+    ledger.record_synced([("b/new", file())])
     assert ledger.synced_state("b/new") == file()
 
 
 def test_a_non_durable_transaction_is_atomic_and_later_writes_are_durable(ledger: Ledger) -> None:
     with ledger.transaction(durable=False):
-        ledger.record([("a", file())])
+        ledger.record_synced([("a", file())])
     with suppress(RuntimeError), ledger.transaction(durable=False):
-        ledger.record([("b", file())])
+        ledger.record_synced([("b", file())])
         raise RuntimeError
     assert ledger._db.execute("PRAGMA synchronous").fetchone() == (1,)
     ledger.journal.tag = "value"
@@ -75,10 +75,10 @@ def test_a_non_durable_transaction_is_atomic_and_later_writes_are_durable(ledger
 
 
 def test_changing_a_row_invalidates_the_listing_digest_of_its_directory(ledger: Ledger) -> None:
-    ledger.record([("a/file", file())])
+    ledger.record_synced([("a/file", file())])
     copy = ConflictCopy("a/file", "v", '"e"', b"content", FILE)
     for change in (
-        partial(ledger.record, [("a/other", file())]),
+        partial(ledger.record_synced, [("a/other", file())]),
         partial(ledger.refresh, "a/file", FILE, is_racy=False),
         partial(ledger.forget, ["a/other"]),
         partial(ledger.add_copy, "a/copy", copy),
@@ -91,7 +91,7 @@ def test_changing_a_row_invalidates_the_listing_digest_of_its_directory(ledger: 
 
 
 def test_a_corrupt_ledger_raises_an_error_with_advice(ledger: Ledger) -> None:
-    ledger.record((f"{number}/file", file()) for number in range(200))
+    ledger.record_synced((f"{number}/file", file()) for number in range(200))
     ledger.close()
     data = bytearray(ledger.path.read_bytes())
     data[:100] = os.urandom(100)
@@ -101,7 +101,7 @@ def test_a_corrupt_ledger_raises_an_error_with_advice(ledger: Ledger) -> None:
 
 
 def test_a_corrupt_page_in_the_ledger_raises_an_error_on_read(ledger: Ledger) -> None:
-    ledger.record([("a/file", file())])
+    ledger.record_synced([("a/file", file())])
     [(page,)] = ledger.select(
         "SELECT rootpage FROM sqlite_schema WHERE name LIKE '%index_folders%'"
     )
@@ -157,6 +157,6 @@ def test_missing_lock_support_is_not_reported_as_another_process(
 def test_the_ledger_needs_no_returning_clause_which_sqlite_3_34_lacks(ledger: Ledger) -> None:
     statements: list[str] = []
     ledger._db.set_trace_callback(statements.append)
-    ledger.record([("one/x", SyncedState(FOLDER)), ("two/y", SyncedState(FOLDER))])
+    ledger.record_synced([("one/x", SyncedState(FOLDER)), ("two/y", SyncedState(FOLDER))])
     assert [path for path, _ in ledger.below()] == ["one/x", "two/y"]
     assert not [text for text in statements if "RETURNING" in text.upper()]
