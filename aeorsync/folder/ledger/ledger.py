@@ -103,7 +103,7 @@ class Ledger(LedgerFile):
             row = (*self._row_key(path), synced.permissions.shared, synced.permissions.local)
             self.write(_ADD_PERMISSIONS, [row])
 
-    def refresh(self, path: str, fingerprint: Fingerprint, *, is_racy: bool) -> None:
+    def update_fingerprint(self, path: str, fingerprint: Fingerprint, *, is_racy: bool) -> None:
         """Store the new fingerprint of an entry whose content and mtime are unchanged."""
         with self.transaction():
             self.write(

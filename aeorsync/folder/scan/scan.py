@@ -341,7 +341,7 @@ class Scan:
             return
         with self.ledger.transaction(durable=False):
             for path, fingerprint, is_racy in self.refreshed:
-                self.ledger.refresh(path, fingerprint, is_racy=is_racy)
+                self.ledger.update_fingerprint(path, fingerprint, is_racy=is_racy)
             self.ledger.store_digests(self._seen)
         self._seen, self.refreshed = [], []
 

@@ -79,7 +79,7 @@ def test_changing_a_row_invalidates_the_listing_digest_of_its_directory(ledger: 
     copy = ConflictCopy("a/file", "v", '"e"', b"content", FILE)
     for change in (
         partial(ledger.record_synced, [("a/other", file())]),
-        partial(ledger.refresh, "a/file", FILE, is_racy=False),
+        partial(ledger.update_fingerprint, "a/file", FILE, is_racy=False),
         partial(ledger.forget, ["a/other"]),
         partial(ledger.add_copy, "a/copy", copy),
         partial(ledger.drop_copy, "a/copy"),
