@@ -36,7 +36,7 @@ def _earlier_uploads(local: Path, registry: FolderRegistry) -> Iterator[str]:
             continue
         inner = "/".join(real.relative_to(outer).parts)
         with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
-            if next(ledger.below(inner), None) is not None:
+            if next(ledger.synced_below(inner), None) is not None:
                 url = f"{note.url}{note.path.rstrip('/')}/{inner}".rstrip("/")
                 yield (
                     f"files of {local} were uploaded unencrypted before, and are still on the"

@@ -591,7 +591,7 @@ def _move_records(ledger: Ledger, old: str, new: str) -> None:
         # Versions belong to a path; the next pass learns those of the new one.
         known = [
             (named(path), replace(synced, base="", version=""))
-            for path, synced in ledger.below(old)
+            for path, synced in ledger.synced_below(old)
         ]
         ledger.forget_below(old)
         ledger.record_synced(known)

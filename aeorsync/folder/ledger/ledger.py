@@ -164,7 +164,7 @@ class Ledger(LedgerFile):
         text = "SELECT 1 FROM entries WHERE folder = ? LIMIT 1"
         return bool(self.select(text, (self._folder(folder),)))
 
-    def below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
+    def synced_below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
         """Yield the synced states below a directory, each directory before its contents."""
         for number, path in self._subtree(folder):
             rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))

@@ -59,7 +59,7 @@ def state_code(key: PrivateKey, ledger: Path) -> str:
     """
     state = blake3(key.secret, derive_key_context="aeorsync private 1 state")
     with Ledger(ledger, read_only=True) as opened:
-        for path, synced in opened.below():
+        for path, synced in opened.synced_below():
             if synced.kind is not Kind.DIRECTORY:
                 state.update(msgspec.msgpack.encode((path, synced.kind, synced.content)))
     digits = state.hexdigest(8)

@@ -344,7 +344,7 @@ class RemoteChangeReader:
         """Store as deleted what a complete listing does not contain; return these paths."""
         for path in self._unconfirmed.keys() - listed:
             self._match_unconfirmed(path, None)
-        gone = [path for path, _ in self._ledger.below() if path not in listed]
+        gone = [path for path, _ in self._ledger.synced_below() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_top):
             self._journal.remote_root_gone = True
@@ -379,7 +379,7 @@ async def server_recognizes_ledger(
 
 def _sample_versions(ledger: Path) -> dict[str, Held]:
     with suppress(CorruptError, UnavailableError), Ledger(ledger) as opened:
-        found = (pair for pair in opened.below() if pair[1].version and pair[1].base)
+        found = (pair for pair in opened.synced_below() if pair[1].version and pair[1].base)
         return {path: Held(one.version, one.base) for path, one in islice(found, _SAMPLE_SIZE)}
     return {}
 

@@ -27,7 +27,7 @@ class FormerETags:
         """Read the ETags of missing files from the ledger, before it voids them."""
         self._etags = {
             path: synced.base
-            for path, synced in self._ledger.below()
+            for path, synced in self._ledger.synced_below()
             if synced.base and not self._root.exists(path)
         }
 

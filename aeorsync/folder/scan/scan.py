@@ -567,7 +567,7 @@ class DirectoryComparison:
     def _gone_below(self, path: str) -> Iterator[LocalChange]:
         """Yield the synced paths below a deleted directory, and drop those now ignored."""
         ledger, ignored = self._ledger, list[str]()
-        for folder, entries in groupby(ledger.below(path), lambda one: local.parent(one[0])):
+        for folder, entries in groupby(ledger.synced_below(path), lambda one: local.parent(one[0])):
             includes = self._inclusion_test(folder)
             for below, synced in entries:
                 if includes(local.name(below), synced.kind is Kind.DIRECTORY):

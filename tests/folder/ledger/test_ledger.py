@@ -37,17 +37,17 @@ def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
         assert again.synced_state("a/file") == file()
         assert again.synced_state("a/link") == link
         assert again.synced_state("nothing/here") is None
-        assert list(again.below("a")) == [("a/file", file()), ("a/link", link)]
-        assert [path for path, _ in again.below()] == ["a", "a/file", "a/link"]
+        assert list(again.synced_below("a")) == [("a/file", file()), ("a/link", link)]
+        assert [path for path, _ in again.synced_below()] == ["a", "a/file", "a/link"]
         assert again.count() == 2
 
 
 def test_paths_below_a_directory_exclude_siblings_with_the_same_prefix(ledger: Ledger) -> None:
     paths = ["a", "a/b", "a/b/c", "a b", "a b/c", "a0", "a0/c", "a-", "a-/c"]
     ledger.record_synced((path, file()) for path in paths)
-    assert [path for path, _ in ledger.below("a")] == ["a/b", "a/b/c"]
+    assert [path for path, _ in ledger.synced_below("a")] == ["a/b", "a/b/c"]
     ledger.forget_below("a")
-    assert [path for path, _ in ledger.below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
+    assert [path for path, _ in ledger.synced_below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
 
 
 def test_a_transaction_is_atomic(ledger: Ledger) -> None:
@@ -158,5 +158,5 @@ def test_the_ledger_needs_no_returning_clause_which_sqlite_3_34_lacks(ledger: Le
     statements: list[str] = []
     ledger._db.set_trace_callback(statements.append)
     ledger.record_synced([("one/x", SyncedState(FOLDER)), ("two/y", SyncedState(FOLDER))])
-    assert [path for path, _ in ledger.below()] == ["one/x", "two/y"]
+    assert [path for path, _ in ledger.synced_below()] == ["one/x", "two/y"]
     assert not [text for text in statements if "RETURNING" in text.upper()]

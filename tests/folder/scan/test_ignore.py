@@ -45,7 +45,7 @@ def test_newly_ignored_paths_leave_the_ledger_without_counting_as_deleted(world:
     world.agree(world.scan())
     (world.path / FILE_NAME).write_text("a/\n")
     assert set(world.scan()) == {FILE_NAME}
-    assert [path for path, _ in world.ledger.below()] == ["build", "top.log", "build/out"]
+    assert [path for path, _ in world.ledger.synced_below()] == ["build", "top.log", "build/out"]
     (world.path / "a/x.txt").unlink()
     (world.path / FILE_NAME).unlink()
     found = world.scan()
@@ -108,14 +108,14 @@ def test_an_invalid_ignore_file_blocks_its_directory_until_it_is_removed(
     world: World, data: bytes
 ) -> None:
     world.agree(world.scan())
-    before = dict(world.ledger.below())
+    before = dict(world.ledger.synced_below())
     (world.path / "a/b" / FILE_NAME).write_bytes(data)
     (world.path / "a/b/passwords").touch()
     (world.path / "a/b/x.log").unlink()
     assert set(world.scan()) == {f"a/b/{FILE_NAME}"}
     assert [one.path for one in world.troubles] == ["a/b"]
     assert "; " in world.troubles[0].message
-    assert dict(world.ledger.below()) == before
+    assert dict(world.ledger.synced_below()) == before
     (world.path / "a/b" / FILE_NAME).unlink()
     assert set(world.scan()) == {"a/b/passwords", "a/b/x.log"}
 

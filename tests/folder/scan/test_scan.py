@@ -310,7 +310,7 @@ def on_disk(world: World) -> dict[str, State]:
 def agreed(world: World) -> dict[str, State]:
     return {
         path: (entry.kind, entry.content, entry.fingerprint.executable)
-        for path, entry in world.ledger.below()
+        for path, entry in world.ledger.synced_below()
     }
 
 
