@@ -62,7 +62,7 @@ def find_local_chunks(ledger: Ledger, download: Download) -> ChunkLocations:
             for chunk in chunk_ranges(download.synced.chunks)
         }
     if download.remote.size >= MIN_LOCAL_COPY_SIZE:
-        for path, synced in ledger.by_content(download.remote.content, limit=2):
+        for path, synced in ledger.find_by_content(download.remote.content, limit=2):
             for chunk in chunk_ranges(synced.chunks):
                 found.setdefault(chunk.id, ChunkLocation(path, chunk))
     return found

@@ -170,7 +170,7 @@ class Ledger(LedgerFile):
             rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))
             yield from [(local.join(path, row[1]), _to_synced_state(row[1:])) for row in rows]
 
-    def by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
+    def find_by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
         """Return the synced files with this content hash, at most ``limit`` of them."""
         rows = self.select(
             f"SELECT path, {_ENTRIES} JOIN folders ON id = folder"

@@ -288,7 +288,7 @@ async def require_not_converted(context: PassContext) -> None:
 
 def remote_private_folders(ledger: Ledger, candidates: Iterable[str]) -> set[str]:
     """Return the synced markers of private folders, and those pending at ``candidates``."""
-    markers = {path for path, _ in ledger.by_content(_MARKER_HASH)}
+    markers = {path for path, _ in ledger.find_by_content(_MARKER_HASH)}
     for folder in candidates if ledger.has_pending() else ():
         state = remote.decode(ledger.pending_at(folder) or b"")
         if state is not None and state.content == _MARKER_HASH:

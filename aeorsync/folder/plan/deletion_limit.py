@@ -217,7 +217,7 @@ class DeletionGuard:
             if synced is not None and synced.fingerprint.size:
                 copies = (
                     copy
-                    for copy, _ in self._ledger.by_content(
+                    for copy, _ in self._ledger.find_by_content(
                         synced.content, ALWAYS_ALLOWED_DELETIONS
                     )
                 )

@@ -167,7 +167,7 @@ def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) ->
         path != upload.path
         and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
         and not scratch_names.is_set_aside(upload.path, path)
-        for path, duplicate in ledger.by_content(before.content, _MAX_DUPLICATES)
+        for path, duplicate in ledger.find_by_content(before.content, _MAX_DUPLICATES)
     )
 
 
