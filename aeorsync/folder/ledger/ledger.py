@@ -211,7 +211,7 @@ class Ledger(LedgerFile):
             return self.select(f"{_ROWS} >= ?", (self._folder(folder), first))
         return self.select(f"{_ROWS} BETWEEN ? AND ?", (self._folder(folder), first, last))
 
-    def rows_of(self, folder: str, names: Collection[str]) -> list[Row]:
+    def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[Row]:
         """Return the fingerprints of some entries of a folder."""
         marks = ",".join("?" * len(names))
         return self.select(f"{_ROWS} IN ({marks})", (self._folder(folder), *names))

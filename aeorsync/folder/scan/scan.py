@@ -392,7 +392,7 @@ class DirectoryComparison:
 
     def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
         """Yield the changes among some entries. ``found`` lists those that exist."""
-        known = {row[0]: row[1:] for row in self._ledger.rows_of(self._folder.path, names)}
+        known = {row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)}
         yield from self._others(found.others, found.stats or [], known)
         yield from self._folders(found.folders, known)
         yield from self._scan_removed_entries(known)
