@@ -250,7 +250,7 @@ class Ledger(LedgerFile):
         """Return the conflict copies of one path, by their own paths."""
         return _to_copies(self.select(f"{_COPIES} WHERE copies.path = ?", (path,)))
 
-    def conflicted(self) -> set[str]:
+    def conflicted_paths(self) -> set[str]:
         """Return the paths that are known to be in conflict."""
         return {copy.path for copy in self.copies().values()}.union(self.journal.conflicts.all())
 

@@ -166,7 +166,7 @@ class ChangeCollector:
         if not self._pair.ledger_checked:
             self._discard_unreliable_state()
             self._pair.ledger_checked = True
-        self._conflicted = self._ledger.conflicted()
+        self._conflicted = self._ledger.conflicted_paths()
         self._rules = replace(self._rules, copies=ignore_files_first.copies(self._ledger))
         salt = self._rules.salt.hex()
         journal = self._ledger.journal

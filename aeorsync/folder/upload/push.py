@@ -211,7 +211,7 @@ class _Push:
     def _known_cursor(self) -> str | None:
         """Return the cursor, if the server has only our next commits to report on these paths."""
         ledger = self._context.ledger
-        if ledger.journal.unconfirmed_commits or not self._paths.isdisjoint(ledger.conflicted()):
+        if ledger.journal.unconfirmed_commits or not self._paths.isdisjoint(ledger.conflicted_paths()):
             # A later cursor would skip the report of a commit that got no response.
             return None
         return ledger.journal.cursor
