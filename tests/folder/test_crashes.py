@@ -111,7 +111,7 @@ def test_cleanup_deletes_staged_files_except_resumable_and_foreign_ones(world: W
     foreign = ".aeorsync-tmp-ffffffff-s-0000000000000002"
     odd = ".aeorsync-tmp-of-somebody"
     world.make(kept, foreign, odd, ".aeorsync-tmp-0123abcd-s-0000000000000003")
-    world.ledger.begin_part(PartialDownload("large", kept, b""))
+    world.ledger.add_partial_download(PartialDownload("large", kept, b""))
     scan = world.look()
     assert list(scan.all()) == []
     assert clean_temp_files(world.root, world.ledger, scan.temps, SystemClock()) == []
@@ -142,7 +142,7 @@ def test_an_obsolete_partial_download_is_deleted_by_the_next_pass(world: World) 
     }
     for path, name in names.items():
         world.make(name)
-        world.ledger.begin_part(PartialDownload(path, name, b""))
+        world.ledger.add_partial_download(PartialDownload(path, name, b""))
     world.ledger.add_pending({"awaited": b"what the server told"})
     delete_obsolete_partials(world.root, world.ledger, lambda path: path == "moving")
     assert {part.path for part in world.ledger.parts()} == {"awaited", "moving"}

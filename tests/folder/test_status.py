@@ -135,7 +135,7 @@ def test_missing_content_is_requested_again_every_few_seconds() -> None:
 def _leave_partial_download(who: Person, path: str) -> str:
     with Ledger(who.ledger) as ledger:
         name = temp_names.staged_name(ledger.journal.tag)
-        ledger.begin_part(PartialDownload(path, name, b""))
+        ledger.add_partial_download(PartialDownload(path, name, b""))
     temp = f"{path.rpartition('/')[0]}/{name}"
     who.write(temp, "half")
     return temp

@@ -259,7 +259,7 @@ class LargeDownload(_Download):
         partial_file = super()._open_partial_file(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:
-                ledger.begin_part(PartialDownload(self.path, partial_file.file.name, content))
+                ledger.add_partial_download(PartialDownload(self.path, partial_file.file.name, content))
             else:
                 file.size = 0
                 if part.content == content:

@@ -10,7 +10,7 @@ a crash leaves the state from before or after it, and a pass can be repeated.
     permissions  entry with known read permissions     `record_synced`
     copies       conflict copy (`ConflictCopy`)        `add_copy`, `drop_copy`
     pending      remote change not yet applied         `add_pending`, `clear_pending`
-    partials     interrupted download                  `begin_part`, `end_part`
+    partials     interrupted download                  `add_partial_download`, `end_part`
     recent_*     file added or deleted in the last day `recent`
     notes        named value: cursor, folder ID, ...   `journal`
 
@@ -299,7 +299,7 @@ class Ledger(LedgerFile):
 
     # Downloads that were interrupted.
 
-    def begin_part(self, part: PartialDownload) -> None:
+    def add_partial_download(self, part: PartialDownload) -> None:
         """Store that a download begins, in place of an earlier one at the path."""
         text = "INSERT OR REPLACE INTO partials VALUES (?,?,?,x'')"
         self.write(text, [(part.path, part.temp, part.content)])
