@@ -246,7 +246,7 @@ class SyncPass:
             return
         for part in ledger.parts():
             if part.path in skipped:
-                ledger.end_part(part.path)
+                ledger.remove_partial_download(part.path)
                 temps.append(local.join(local.parent(part.path), part.temp))
         ours = temp_names.TempName(pair.root.tag, "s")  # staged downloads, never user files
         staged = [path for path in temps if temp_names.parse(local.name(path)) == ours]

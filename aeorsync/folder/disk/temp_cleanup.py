@@ -73,7 +73,7 @@ def delete_obsolete_partials(
             # What cannot be deleted now is left to `clean_temp_files`.
             with suppress(AeorError), root.open_parent(part.path) as (folder, _):
                 os.unlink(part.temp, dir_fd=folder.handle)
-        ledger.end_part(part.path)
+        ledger.remove_partial_download(part.path)
 
 
 def _delete_or_restore(

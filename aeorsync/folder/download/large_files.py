@@ -279,7 +279,7 @@ class LargeDownload(_Download):
         else:
             file.close()
             with suppress(AeorError):
-                self.context.ledger.end_part(self.path)
+                self.context.ledger.remove_partial_download(self.path)
 
     def _is_still_needed(self) -> bool:
         """Whether the server still has this content, so another download can resume it."""

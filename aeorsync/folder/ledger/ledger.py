@@ -10,7 +10,7 @@ a crash leaves the state from before or after it, and a pass can be repeated.
     permissions  entry with known read permissions     `record_synced`
     copies       conflict copy (`ConflictCopy`)        `add_copy`, `drop_copy`
     pending      remote change not yet applied         `add_pending`, `clear_pending`
-    partials     interrupted download                  `add_partial_download`, `end_part`
+    partials     interrupted download                  `add_partial_download`, `remove_partial_download`
     recent_*     file added or deleted in the last day `recent`
     notes        named value: cursor, folder ID, ...   `journal`
 
@@ -304,7 +304,7 @@ class Ledger(LedgerFile):
         text = "INSERT OR REPLACE INTO partials VALUES (?,?,?,x'')"
         self.write(text, [(part.path, part.temp, part.content)])
 
-    def end_part(self, path: str) -> None:
+    def remove_partial_download(self, path: str) -> None:
         """Forget a download that is complete or was abandoned."""
         self.write("DELETE FROM partials WHERE path = ?", [(path,)])
 
