@@ -237,7 +237,7 @@ class Ledger(LedgerFile):
     def copies(self) -> dict[str, ConflictCopy]:
         """Return all conflict copies, by their paths."""
         with self.lock:
-            self._refresh()
+            self._clear_outdated_caches()
             if self._copies is None:
                 self._copies = _to_copies(self.select(_COPIES))
             return dict(self._copies)
@@ -317,7 +317,7 @@ class Ledger(LedgerFile):
 
     # Directory IDs and their cache
 
-    def _refresh(self) -> None:
+    def _clear_outdated_caches(self) -> None:
         """Clear the caches if they may be outdated. The caller must hold the lock."""
         if self._cached_epoch != self.cache_epoch:
             self._directory_ids.clear()
@@ -330,7 +330,7 @@ class Ledger(LedgerFile):
         With ``create``, assign an ID if necessary and clear the directory's listing digest.
         """
         with self.lock:
-            self._refresh()
+            self._clear_outdated_caches()
             number = self._directory_ids.get(path)
             if number is None:
                 rows = self.select("SELECT id FROM folders WHERE path = ?", (path,))
