@@ -89,7 +89,7 @@ class Ledger(LedgerFile):
             for path, entry in synced:
                 above, _, name = path.rpartition("/")
                 if above != parent or folder < 0:
-                    parent, folder = above, self._folder(above, create=True)
+                    parent, folder = above, self._directory_id(above, create=True)
                 rows.append((folder, name, *_columns(entry)))
                 if entry.permissions is not None and entry.permissions.local is not None:
                     bits.append((folder, name, entry.permissions.shared, entry.permissions.local))
@@ -156,13 +156,13 @@ class Ledger(LedgerFile):
     def names(self, folder: str) -> list[str]:
         """Return the names of the entries of a folder, conflict copies included."""
         text = "SELECT name FROM entries WHERE folder = ?1 UNION SELECT name FROM copies"
-        rows = self.select(f"{text} WHERE folder = ?1", (self._folder(folder),))
+        rows = self.select(f"{text} WHERE folder = ?1", (self._directory_id(folder),))
         return [row[0] for row in rows]
 
     def has_entries(self, folder: str) -> bool:
         """Whether any entry in a directory has a synced state."""
         text = "SELECT 1 FROM entries WHERE folder = ? LIMIT 1"
-        return bool(self.select(text, (self._folder(folder),)))
+        return bool(self.select(text, (self._directory_id(folder),)))
 
     def synced_below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
         """Yield the synced states below a directory, each directory before its contents."""
@@ -198,30 +198,30 @@ class Ledger(LedgerFile):
     def store_digests(self, folders: Iterable[tuple[str, bytes]]) -> None:
         """Store the listing digests of directories whose entries are all in sync."""
         with self.transaction():
-            rows = [(digest, self._folder(path, create=True)) for path, digest in folders]
+            rows = [(digest, self._directory_id(path, create=True)) for path, digest in folders]
             self.write("UPDATE folders SET seen = ? WHERE id = ?", rows)
 
     def clear_digest(self, folder: str) -> None:
         """Have the next scan compare every entry of a folder."""
-        self._clear_digests([self._folder(folder)])
+        self._clear_digests([self._directory_id(folder)])
 
     def rows(self, folder: str, first: str = "", last: str | None = None) -> list[Row]:
         """Return the fingerprints of a folder's entries between two names, both included."""
         if last is None:
-            return self.select(f"{_ROWS} >= ?", (self._folder(folder), first))
-        return self.select(f"{_ROWS} BETWEEN ? AND ?", (self._folder(folder), first, last))
+            return self.select(f"{_ROWS} >= ?", (self._directory_id(folder), first))
+        return self.select(f"{_ROWS} BETWEEN ? AND ?", (self._directory_id(folder), first, last))
 
     def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[Row]:
         """Return the fingerprints of some entries of a folder."""
         marks = ",".join("?" * len(names))
-        return self.select(f"{_ROWS} IN ({marks})", (self._folder(folder), *names))
+        return self.select(f"{_ROWS} IN ({marks})", (self._directory_id(folder), *names))
 
     # Conflict copies.
 
     def add_copy(self, path: str, copy: ConflictCopy) -> None:
         """Store that the file at ``path`` shows a version of another path."""
         with self.transaction():
-            folder = self._folder(local.parent(path), create=True)
+            folder = self._directory_id(local.parent(path), create=True)
             values = (*copy.fingerprint, copy.path, copy.version, copy.etag, copy.content)
             text = "INSERT OR REPLACE INTO copies VALUES (?,?,?,?,?,?,?,?,?,?,?,?)"
             self.write(text, [(folder, local.name(path), *values)])
@@ -244,7 +244,7 @@ class Ledger(LedgerFile):
 
     def copies_in(self, folder: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies in one folder, by their paths."""
-        return _to_copies(self.select(f"{_COPIES} WHERE folder = ?", (self._folder(folder),)))
+        return _to_copies(self.select(f"{_COPIES} WHERE folder = ?", (self._directory_id(folder),)))
 
     def copies_of(self, path: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies of one path, by their own paths."""
@@ -324,7 +324,7 @@ class Ledger(LedgerFile):
             self._copies = None
             self._cached_epoch = self.cache_epoch
 
-    def _folder(self, path: str, *, create: bool = False) -> int:
+    def _directory_id(self, path: str, *, create: bool = False) -> int:
         """Return the ID of a directory, or -1 if it has none.
 
         With ``create``, assign an ID if necessary and clear the directory's listing digest.
@@ -348,7 +348,7 @@ class Ledger(LedgerFile):
 
     def _row_key(self, path: str) -> tuple[int, str]:
         """Return the primary key of a path's row: its directory ID and its name."""
-        return self._folder(local.parent(path)), local.name(path)
+        return self._directory_id(local.parent(path)), local.name(path)
 
     def _clear_digests(self, folders: Iterable[int]) -> None:
         self.write("UPDATE folders SET seen = NULL WHERE id = ?", {(one,) for one in folders})
