@@ -131,7 +131,7 @@ class Ledger(LedgerFile):
     def forget_below(self, path: str) -> None:
         """Drop the synced state and conflicts of a path and everything below it."""
         with self.transaction():
-            folders = [(number,) for number, _ in self._subtree(path)]
+            folders = [(number,) for number, _ in self._subtree_directories(path)]
             self.write("DELETE FROM entries WHERE folder = ?", folders)
             self.write("DELETE FROM copies WHERE folder = ?", folders)
             self._copies = None
@@ -166,7 +166,7 @@ class Ledger(LedgerFile):
 
     def synced_below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
         """Yield the synced states below a directory, each directory before its contents."""
-        for number, path in self._subtree(folder):
+        for number, path in self._subtree_directories(folder):
             rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))
             yield from [(local.join(path, row[1]), _to_synced_state(row[1:])) for row in rows]
 
@@ -353,7 +353,7 @@ class Ledger(LedgerFile):
     def _clear_digests(self, folders: Iterable[int]) -> None:
         self.write("UPDATE folders SET seen = NULL WHERE id = ?", {(one,) for one in folders})
 
-    def _subtree(self, path: str) -> list[tuple[int, str]]:
+    def _subtree_directories(self, path: str) -> list[tuple[int, str]]:
         """Return number and path of a folder and of all folders below it, sorted by path."""
         if not path:
             return self.select("SELECT id, path FROM folders ORDER BY path")
