@@ -50,7 +50,7 @@ class RecentChanges:
         rows = self._file.select(text, (path,))
         return Addition(*rows[0]) if rows else None
 
-    def born_ms(self, path: str) -> int:
+    def first_added_ms(self, path: str) -> int:
         """Return when a file first came into the folder, or 0 if that was over a day ago."""
         addition = self.addition(path)
         return 0 if addition is None else addition.born_ms

@@ -285,7 +285,7 @@ class DeletionGuard:
         """Return the moved and regenerable files. Set ``births`` and ``total`` of the decision."""
         side = decision.side
         moves = self._planned_moves(side, deleted)
-        decision.births = {new: self._ledger.recent.born_ms(old) for old, new in moves.items()}
+        decision.births = {new: self._ledger.recent.first_added_ms(old) for old, new in moves.items()}
         regenerable = set[str]()
         if self._options.max_delete.number:
             paths, written = deleted.keys() - moves.keys(), self._planned_writes(side)
@@ -326,7 +326,7 @@ class DeletionGuard:
 
     def _make_deletion_record(self, path: str, content: bytes, total: int) -> Deletion:
         """Return the record of a planned deletion."""
-        born_ms, synced = self._ledger.recent.born_ms(path), self._ledger.synced_state(path)
+        born_ms, synced = self._ledger.recent.first_added_ms(path), self._ledger.synced_state(path)
         modified_ms = 0 if synced is None else synced.mtime_ns // 1_000_000
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
         return Deletion(path, content, born_ms, self._now_ms, total, is_young)
