@@ -78,7 +78,7 @@ class RecentChanges:
         self._file.write("INSERT OR REPLACE INTO recent_additions VALUES (?,?,?,?)", rows)
         self.forget_deletions(row[0] for row in rows)
 
-    def record_births(self, born_ms: Mapping[str, int]) -> None:
+    def record_first_added(self, born_ms: Mapping[str, int]) -> None:
         """Store the original creation times of files that were added by a rename."""
         text = "UPDATE recent_additions SET born = ?2 WHERE path = ?1"
         self._file.write(text, born_ms.items())

@@ -596,7 +596,7 @@ class DeletionGuard:
             for decision in () if stops or self._ledger.is_empty() else decisions:
                 added = self._planned_additions(decision.side)
                 recent.record_additions(decision.side, added, self._now_ms)
-                recent.record_births(decision.births)
+                recent.record_first_added(decision.births)
                 recent.forget_deletions(one.path for one in decision.forgotten)
                 recent.record_deletions(decision.side, decision.counted)
                 if packed := routine_deletions.packed_directories(added):
