@@ -44,7 +44,7 @@ class RecentChanges:
     def __init__(self, file: LedgerFile) -> None:
         self._file = file
 
-    def addition(self, path: str) -> Addition | None:
+    def find_addition(self, path: str) -> Addition | None:
         """Return how a file was added; None if that is more than a day ago."""
         text = "SELECT side, added, born FROM recent_additions WHERE path = ?"
         rows = self._file.select(text, (path,))
@@ -52,7 +52,7 @@ class RecentChanges:
 
     def first_added_ms(self, path: str) -> int:
         """Return when a file first came into the folder, or 0 if that was over a day ago."""
-        addition = self.addition(path)
+        addition = self.find_addition(path)
         return 0 if addition is None else addition.born_ms
 
     def added_since(self, since_ms: int) -> list[str]:

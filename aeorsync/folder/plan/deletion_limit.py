@@ -442,7 +442,7 @@ class DeletionGuard:
         if hold is None or hold.is_restored or not held:
             return False
         recent = self._ledger.recent
-        additions = filter(None, (recent.addition(step.path) for step in self._plan.local_deletes))
+        additions = filter(None, (recent.find_addition(step.path) for step in self._plan.local_deletes))
         since = hold.before_ms - BURST_MS
         if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
             return True
