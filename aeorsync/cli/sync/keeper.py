@@ -286,7 +286,7 @@ class FolderRunner:
             outputs = [] if self._watcher is None else await bridge.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
-            self._status.set(options=SyncedWith.of(options))
+            self._status.set(options=SyncedWith.from_options(options))
             path = self._folder.remote.path
             while True:
                 sync = FolderSync(

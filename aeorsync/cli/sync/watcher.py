@@ -176,7 +176,7 @@ class Watcher:
         """Return whether the folder was synced again with this client's options. Blocking."""
         folder, pair = self._folder, KnownPair(self._folder)
         record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
-        options = SyncedWith.of(folder.options(folder.max_delete))
+        options = SyncedWith.from_options(folder.options(folder.max_delete))
         note = record.read()
         if note is None or (note.direction, note.options) != (folder.direction.value, options):
             return False

@@ -85,7 +85,7 @@ class SyncedWith(msgspec.Struct, frozen=True):
     delete_remote: bool = True
 
     @classmethod
-    def of(cls, options: Options) -> "SyncedWith":
+    def from_options(cls, options: Options) -> "SyncedWith":
         """Return the part of a sync's options that is recorded."""
         return cls(options.include, options.exclude, options.delete_local, options.delete_remote)
 
