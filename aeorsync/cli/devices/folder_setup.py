@@ -249,7 +249,7 @@ def _require_same_place(
     """
     old = known.remote
     notes = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(known.local, old.path)
-    clusters = {note.cluster for _, note in notes if note.is_at(old.url)}
+    clusters = {note.cluster for _, note in notes if note.has_address(old.url)}
     if old.path != new.path or cluster not in clusters:
         raise CommandError(
             f"{known.local} is synced with {old.url}{old.path} already; nothing was changed. "

@@ -74,4 +74,4 @@ def _records(folder: SyncFolder) -> list[tuple[FolderRecord, StatusRecord]]:
     records = FolderRegistry(app_directory("XDG_STATE_HOME")).records_for(
         folder.local, folder.remote.path
     )
-    return [(record, note) for record, note in records if note.is_at(folder.remote.url)]
+    return [(record, note) for record, note in records if note.has_address(folder.remote.url)]

@@ -99,7 +99,7 @@ def _record_of(
     """Return the sync record of the local folder; refuse one that does not belong to the path."""
 
     def is_same_server(note: StatusRecord) -> bool:
-        return note.is_at(where.node.url) or (bool(cluster) and note.cluster == cluster)
+        return note.has_address(where.node.url) or (bool(cluster) and note.cluster == cluster)
 
     synced = [(record, note) for record, note in registry.all() if record.ledger.exists()]
     own = [(record, note) for record, note in synced if note.local == str(local)]

@@ -82,7 +82,7 @@ async def root_of(roots: PrivateRootFinder, where: ServerPath, check: PrivateChe
     """Return the root of the private folder above a path or, depending on ``check``, at it."""
     path, is_folder = where.path, where.is_folder and check is not PrivateCheck.PARENTS
     for note, kept in _synced_private_folders():
-        if not note.is_at(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
+        if not note.has_address(where.node.url) or not f"{path}/".startswith(f"{kept.root}/"):
             continue
         if (
             path != kept.root
@@ -111,7 +111,7 @@ async def unshown_roots(client: BaseClient, folder: str) -> set[str]:
     These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
     """
     top = f"{folder.rstrip('/')}/"
-    found = {kept.root for note, kept in _synced_private_folders() if note.is_at(client.address)}
+    found = {kept.root for note, kept in _synced_private_folders() if note.has_address(client.address)}
     tail = f"{SUFFIX}/{KDF}"
     query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
     with suppress(NotFoundError, DeniedError):

@@ -76,7 +76,7 @@ def _meet_on_server(one: StatusRecord, other: StatusRecord) -> bool:
     if one.cluster and other.cluster:
         is_same = one.cluster == other.cluster
     else:
-        is_same = other.is_at(one.url)
+        is_same = other.has_address(one.url)
     paths = PurePosixPath(one.path), PurePosixPath(other.path)
     is_inside = paths[0].is_relative_to(paths[1]) or paths[1].is_relative_to(paths[0])
     is_one_way = one.direction == other.direction != "both"

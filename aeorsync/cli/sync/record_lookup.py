@@ -24,9 +24,9 @@ async def look_up_cluster(
     """Return the record of a folder and the name of its cluster, which old servers leave empty."""
     url, path = folder.remote.url, folder.remote.path
     known = await bridge.run(places.records_for, folder.local, path)
-    if not any(note.is_at(url) and place.ledger.exists() for place, note in known):
+    if not any(note.has_address(url) and place.ledger.exists() for place, note in known):
         known = await bridge.run(_under_other_names, places, folder, known)
-    latest = next((one for one in known if one[1].is_at(url)), None)
+    latest = next((one for one in known if one[1].has_address(url)), None)
     # A record without a cluster was last written by an older version. It must not be ignored, so
     # the server is asked whether the record is its own.
     if latest is not None and latest[1].cluster:
@@ -37,7 +37,7 @@ async def look_up_cluster(
         if note.cluster and server.cluster:
             is_it = note.cluster in names
         else:
-            is_it = note.is_at(url)
+            is_it = note.has_address(url)
             if server.cluster and place.ledger.exists() and not note.is_private:
                 is_it |= await server_recognizes_ledger(
                     client, RemoteScope.of(path), place.ledger, server.cluster

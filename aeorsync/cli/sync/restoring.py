@@ -105,7 +105,7 @@ def find_folder(where: ServerPath) -> "LocalFolder | None":
         known = [(one.record, one.status) for one in find_synced_paths(str(where.local))]
     for record, note in known:
         is_inside = RemoteScope.of(note.path).relative(where.path.rstrip("/")) is not None
-        if is_inside and note.is_at(where.node.url) and record.ledger.exists():
+        if is_inside and note.has_address(where.node.url) and record.ledger.exists():
             return LocalFolder(where, record, note)
     return None
 

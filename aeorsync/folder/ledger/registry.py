@@ -146,7 +146,7 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
     problem_count: int = 0
     problems: list[StoredProblem] = []
 
-    def is_at(self, url: str) -> bool:
+    def has_address(self, url: str) -> bool:
         """Whether the server was reached by this address."""
         return url == self.url or url in self.addresses
 
@@ -269,7 +269,7 @@ class FolderRegistry:
 
     def find_or_new(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
-        found = (record for record, status in self.records_for(local, path) if status.is_at(url))
+        found = (record for record, status in self.records_for(local, path) if status.has_address(url))
         return next(found, self.new(local, url, path))
 
     def new(self, local: Path, name: str, path: str) -> FolderRecord:
@@ -302,7 +302,7 @@ class FolderRegistry:
         for record, status in self.all():
             if record.folder == kept.folder or status.local != known.local:
                 continue
-            is_same = status.cluster == known.cluster if status.cluster else known.is_at(status.url)
+            is_same = status.cluster == known.cluster if status.cluster else known.has_address(status.url)
             if not record.ledger.exists() or (is_same and status.path == known.path):
                 with suppress(BusyError, OSError):
                     record.forget()
