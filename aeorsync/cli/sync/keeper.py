@@ -275,7 +275,7 @@ class FolderRunner:
                         await bridge.run(self._mark, inner)
                 # Before checking for overlaps, so that one of two concurrent starts sees the
                 # other.
-                await bridge.run(stack.enter_context, self._record.running())
+                await bridge.run(stack.enter_context, self._record.mark_running())
                 await bridge.run(self._refuse_overlaps)
                 await bridge.run(write_sync_marker, self._folder, self._record, self._status.note)
                 server = self._status.note.cluster or self._folder.remote.url

@@ -222,7 +222,7 @@ class LocalFolder:
                 held.callback(FolderLock(self.folder.local, place).release)
             except BusyError as error:
                 raise CommandError(error.message, Exit.DATA_LOCKED) from error
-            held.enter_context(self._record.running())
+            held.enter_context(self._record.mark_running())
             yield
 
     def save(self, spared: Iterable[str]) -> Outcome:

@@ -229,7 +229,7 @@ class FolderRecord:
             lock.release()
 
     @contextmanager
-    def running(self) -> Iterator[None]:
+    def mark_running(self) -> Iterator[None]:
         """Signal during the block that a process is syncing the folder. Blocking.
 
         This excludes no other process. The ledger's lock does that (`lock.PairLock`).

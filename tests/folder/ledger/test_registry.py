@@ -40,7 +40,7 @@ def test_a_client_that_starts_during_a_status_query_is_shown_as_running(
         fcntl.flock(asking, fcntl.LOCK_SH)
         answered = threading.Timer(0.05, asking.close)
         answered.start()
-        with record.running():
+        with record.mark_running():
             answered.join()
             assert record.is_running
     assert not record.is_running
