@@ -39,7 +39,7 @@ def age(folder: FolderProcess) -> None:
     with closing(sqlite3.connect(place.ledger)) as ledger:
         ledger.execute("DELETE FROM notes WHERE name = 'cluster'")
         ledger.commit()
-    place.folder.rename(places.new(folder.root, note.url, note.path).folder)
+    place.folder.rename(places.new_record(folder.root, note.url, note.path).folder)
 
 
 def test_alternating_between_two_nodes_causes_no_conflict_with_own_edits(

@@ -115,7 +115,7 @@ def _record_of(
     for _, note in own:
         text = f"{local} is synced with {note.url}{note.path}, not with {where.path}"
         raise CommandError(printable(f"{text}; nothing was changed"), Exit.USAGE)
-    return registry.new(local, cluster or where.node.url, where.path)
+    return registry.new_record(local, cluster or where.node.url, where.path)
 
 
 def _is_another_folder(record: FolderRecord, local: Path) -> bool:

@@ -44,7 +44,7 @@ async def look_up_cluster(
                 )
         if is_it:
             return place, server.cluster
-    return places.new(folder.local, server.cluster or url, path), server.cluster
+    return places.new_record(folder.local, server.cluster or url, path), server.cluster
 
 
 def _under_other_names(

@@ -270,9 +270,9 @@ class FolderRegistry:
     def find_or_new(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
         found = (record for record, status in self.records_for(local, path) if status.has_address(url))
-        return next(found, self.new(local, url, path))
+        return next(found, self.new_record(local, url, path))
 
-    def new(self, local: Path, name: str, path: str) -> FolderRecord:
+    def new_record(self, local: Path, name: str, path: str) -> FolderRecord:
         """Return a new record for a folder; the same arguments give the same one.
 
         But if the folder that was there has another path now, its record stays. ``name`` is that

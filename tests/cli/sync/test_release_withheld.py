@@ -22,7 +22,7 @@ PATHS = ["shop/.env", "shop/build", "shopping"]
 @pytest.fixture
 def place(tmp_path: Path) -> FolderRecord:
     (tmp_path / "docs").mkdir()
-    place = FolderRegistry(tmp_path / "state/aeorsync").new(tmp_path / "docs", URL, "/docs")
+    place = FolderRegistry(tmp_path / "state/aeorsync").new_record(tmp_path / "docs", URL, "/docs")
     place.make()
     problems = [StoredProblem(path, "withheld", "") for path in PATHS]
     place.write(
