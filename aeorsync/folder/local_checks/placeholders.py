@@ -36,7 +36,7 @@ class Placeholders:
         self._root = root
         self._missing: dict[str, bool] = {}
         """For each missing directory, whether it has a placeholder."""
-        self._odd: dict[str, frozenset[str]] = {}
+        self._misencoded_names: dict[str, frozenset[str]] = {}
         """The names in folders that may be in another encoding."""
 
     def blocks_change(self, path: str, state: RemoteState | None) -> bool:
@@ -80,15 +80,15 @@ class Placeholders:
 
     def _is_in_another_encoding(self, path: str) -> bool:
         folder = local.parent(path)
-        if folder not in self._odd:
-            self._odd[folder] = frozenset()
+        if folder not in self._misencoded_names:
+            self._misencoded_names[folder] = frozenset()
             with (
                 suppress(AeorError),
                 self._root.open_directory(folder) as opened,
                 translate_disk_errors(folder),
             ):
-                self._odd[folder] = names.list_misencoded_names(opened.handle)
-        misencoded = self._odd[folder]
+                self._misencoded_names[folder] = names.list_misencoded_names(opened.handle)
+        misencoded = self._misencoded_names[folder]
         return bool(misencoded) and not misencoded.isdisjoint(names.legacy_encoded_spellings(local.name(path)))
 
 
