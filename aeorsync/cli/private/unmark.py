@@ -24,7 +24,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
     if not folder.is_dir():
         raise CommandError(f"{name} is not a folder on this machine", Exit.NOT_FOUND)
     private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"))
-    was_private = private_folders.enclosing(folder) is not None
+    was_private = private_folders.find_enclosing(folder) is not None
     if was_private:
         _require_not_synced(folder)
         question = f"Allow {name} to be uploaded unencrypted, also by a sync of a folder above it?"
@@ -32,7 +32,7 @@ def unmark(folder: Path, *, is_agreed: bool, as_json: bool) -> None:
         try:
             private_marker.unmark(folder)
             # It may be inside another private folder, or be a copy with the id of one.
-            if private_folders.enclosing(folder) is not None:
+            if private_folders.find_enclosing(folder) is not None:
                 private_marker.exempt(folder)
         except OSError as error:
             text = f"{name} cannot be changed ({error.strerror}), so it is still private"

@@ -312,7 +312,7 @@ class FolderRunner:
         folder, place = self._folder, self._record
         notes = [note for _, note in self._places.records_for(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.note, *notes))
-        enclosing = await bridge.run(self._private_folders.enclosing, folder.local)
+        enclosing = await bridge.run(self._private_folders.find_enclosing, folder.local)
         is_plain = not (folder.private or was_private or enclosing or read_key(place.folder))
         if is_plain and (
             place.ledger.exists() or await find_root(client, folder.remote.path) is None

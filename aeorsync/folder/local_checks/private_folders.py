@@ -75,13 +75,13 @@ class PrivateFolders:
             return True
         return self._is_recorded(directory) and not private_marker.is_exempt(directory)
 
-    def enclosing(self, path: Path) -> Path | None:
+    def find_enclosing(self, path: Path) -> Path | None:
         """Return the innermost private folder that a path is, or is in; None if there is none."""
         return private_marker.find_private_folder(path, self.is_private)
 
     def require_outside(self, folder: Path) -> None:
         """Raise `PrivateFolderError` if a directory is a private folder, or is inside one."""
-        if private := self.enclosing(folder):
+        if private := self.find_enclosing(folder):
             raise PrivateFolderError(folder, private)
 
     def mark_recorded(self) -> None:
