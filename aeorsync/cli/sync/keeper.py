@@ -109,7 +109,7 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions) -> int:
         inner = [one.local for one in folders if one.is_private_in(folder)]
         keepers.append(FolderRunner(folder, sync_options, places, screen, inner))
     if not sync_options.dry_run:
-        PrivateFolders(app_directory("XDG_STATE_HOME")).mark_recorded()
+        PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
     with screen:
         share_arenas()
         keep_spare()

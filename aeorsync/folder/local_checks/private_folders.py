@@ -84,7 +84,7 @@ class PrivateFolders:
         if private := self.find_enclosing(folder):
             raise PrivateFolderError(folder, private)
 
-    def mark_recorded(self) -> None:
+    def write_missing_markers(self) -> None:
         """Write missing markers, so that copies and other users recognize these folders too."""
         for one in self._recorded.values():
             if self.is_private(one.local):  # another directory may have its path by now
