@@ -64,7 +64,7 @@ class RelativeAge(Enum):
     """The age of the folder relative to its ledger."""
 
     SAME = "of the same moment"
-    RECORDS_OLDER = "the records are older than the folder"
+    LEDGER_OLDER = "the records are older than the folder"
     FOLDER_OLDER = "the folder is older than its records"
 
 
@@ -337,7 +337,7 @@ def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge
         return RelativeAge.SAME
     # A client that sees the disk as a network share has counted separately.
     is_later = attribute in known or _count(found) > _count(known[-1])
-    return RelativeAge.RECORDS_OLDER if is_later else RelativeAge.FOLDER_OLDER
+    return RelativeAge.LEDGER_OLDER if is_later else RelativeAge.FOLDER_OLDER
 
 
 def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
