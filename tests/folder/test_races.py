@@ -149,7 +149,7 @@ def test_no_save_of_an_editor_is_ever_lost(root: SafeRoot) -> None:
             seen, text = folder.fingerprint("file"), None
             with suppress(OSError, EntryChangedError), open(folder.open("file")) as file:  # noqa: PTH123
                 read = file.read()
-                text = read if Fingerprint.of(os.fstat(file.fileno())) == seen else None
+                text = read if Fingerprint.from_stat(os.fstat(file.fileno())) == seen else None
             if seen is None or text is not None:
                 with suppress(EntryChangedError):
                     put(folder, "file", seen, f"theirs {number}")

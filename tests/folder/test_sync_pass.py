@@ -21,7 +21,7 @@ def test_only_a_fingerprint_that_is_not_racy_identifies_moved_content(
     root: SafeRoot, change: dict[str, object], found: bytes
 ) -> None:
     (root.path / "file").write_bytes(NEW)
-    look = Fingerprint.of((root.path / "file").stat())
+    look = Fingerprint.from_stat((root.path / "file").stat())
     known = file_content.content_from_bytes(OLD)
     was = replace(SyncedState(look, 0, known.hash, known.chunks), **change)
     give = Upload("file", look, None, "", "", None, is_unread=True)

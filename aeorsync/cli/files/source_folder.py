@@ -76,7 +76,7 @@ class SourceFolder:
     def _entry(self, place: Path, path: str) -> Iterator[Upload]:
         flaw = names.path_error(self.scope.absolute(path)[1:])
         try:
-            here = Fingerprint.of(place.lstat())
+            here = Fingerprint.from_stat(place.lstat())
             target = str(place.readlink()) if here and here.kind is Kind.SYMLINK else ""
         except FileNotFoundError:
             return  # It was deleted meanwhile.

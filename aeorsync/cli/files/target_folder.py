@@ -122,7 +122,7 @@ class TargetFolder:
         seen = held.open_parent(path).stat(name) if name in self._names_in(folder) else None
         if seen is None:
             return Download(path, remote, None, None)
-        here = Fingerprint.of(seen)
+        here = Fingerprint.from_stat(seen)
         if here is not None and _is_same(held.open_parent(path), name, here, remote):
             self._report.skipped += here.kind is not Kind.DIRECTORY
             return None

@@ -228,7 +228,7 @@ class Directory:
     def fingerprint(self, name: str) -> Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
         found = self.stat(name)
-        return found and Fingerprint.of(found)
+        return found and Fingerprint.from_stat(found)
 
     def read_metadata(self, name: str) -> LocalMetadata | None:
         """Return the inheritable metadata of a file, or None if it does not exist."""
@@ -419,7 +419,7 @@ class Directory:
         """
         with self.open(name) as handle:
             found = os.fstat(handle)
-            if Fingerprint.of(found) != expected:
+            if Fingerprint.from_stat(found) != expected:
                 self._raise_changed(name)
             if found.st_nlink > 1:
                 with closing(self.create_staged_file()) as staged:
@@ -447,7 +447,7 @@ class Directory:
             os.utime(handle, ns=(mtime_ns, mtime_ns))
             if should_fsync:
                 durable.sync_whole(handle)
-            after = Fingerprint.of(os.fstat(handle))
+            after = Fingerprint.from_stat(os.fstat(handle))
         if after is None or after.size != expected.size:
             self._raise_changed(name)
         return after
@@ -566,7 +566,7 @@ class Directory:
         with FileDescriptor(handle):
             if leases.is_open_for_writing(handle):
                 return False
-            after = Fingerprint.of(os.fstat(handle))
+            after = Fingerprint.from_stat(os.fstat(handle))
             return after is not None and after.equals_ignoring_ctime(expected)
 
     @cached_property

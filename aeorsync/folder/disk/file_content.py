@@ -110,7 +110,7 @@ def require_content(
     """
     seen = os.fstat(handle)
     if found.size == fingerprint.size:
-        if Fingerprint.of(seen) == fingerprint:
+        if Fingerprint.from_stat(seen) == fingerprint:
             return
         has_grown = (
             may_grow
@@ -225,7 +225,7 @@ def require_unchanged(handle: int, fingerprint: Fingerprint) -> int:
     is_same = fingerprints == fingerprint[1:5] and found.st_mode & _TYPE_AND_EXECUTE_MASK == (
         _EXECUTABLE_MODE if fingerprint.executable else _NON_EXECUTABLE_MODE
     )
-    if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.of(found) != fingerprint):
+    if not is_same and (fingerprint.kind is not Kind.FILE or Fingerprint.from_stat(found) != fingerprint):
         raise StaleError(_CHANGED_MESSAGE)
     return found.st_mode & 0o777
 
@@ -238,7 +238,7 @@ def _hash_thread_pool() -> ThreadPoolExecutor:
 def read_file(folder: Directory, name: str) -> tuple[Fingerprint, Content]:
     """Return a file's fingerprint and content. Raise `StaleError` if it changes."""
     with folder.open_for_hashing(name) as handle:
-        seen = Fingerprint.of(os.fstat(handle))
+        seen = Fingerprint.from_stat(os.fstat(handle))
         found = seen and read_content(handle, folder.settings.chunking, seen.size)
         if seen is None or found is None or found.size != seen.size:
             raise StaleError(_CHANGED_MESSAGE)

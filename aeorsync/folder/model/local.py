@@ -60,7 +60,7 @@ class Fingerprint(NamedTuple):
     executable: bool = False
 
     @classmethod
-    def of(cls, stat_result: os.stat_result) -> "Fingerprint | None":
+    def from_stat(cls, stat_result: os.stat_result) -> "Fingerprint | None":
         """Return the fingerprint for the result of a `stat`; None for a pipe, socket or device."""
         return cls.from_stat_fields(
             stat_result.st_mode,
