@@ -79,12 +79,12 @@ class RestorePass(msgspec.Struct, frozen=True):
 
     Attributes:
         path: What is restored, relative to the folder; empty for all of it.
-        spared: Paths that stay as they are on the disk, since the server cannot restore them.
+        unrestorable: Paths that stay as they are on the disk, since the server cannot restore them.
     """
 
     step: RestoreStep
     path: str = ""
-    spared: frozenset[str] = frozenset()
+    unrestorable: frozenset[str] = frozenset()
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):

@@ -231,7 +231,7 @@ class DeletionGuard:
         """End the holds on what is being restored; the user has asked for these changes."""
         restoring.keep_unseen(self._context, self._plan, self._seen_response.unseen)
         if restore.step in {RestoreStep.APPLY, RestoreStep.REFILL} and not self._options.dry_run:
-            holds.forget_held(self._ledger, restore.path, restore.spared)
+            holds.forget_held(self._ledger, restore.path, restore.unrestorable)
 
     def _decide_both(self, by_git: set[str]) -> list[_Decision] | None:
         """Return the decision for each side; None if the pass has to stop. Blocking."""

@@ -134,7 +134,7 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
             [step for step in plan.downloads if step.fingerprint is None],
             [],
         )
-    above_spared = local.folders_above(restore.spared)
+    above_spared = local.folders_above(restore.unrestorable)
     plan.local_deletes = [
         step
         for step in plan.local_deletes
@@ -150,7 +150,7 @@ def _updates_copies(restore: RestorePass, path: str) -> bool:
 
 
 def _is_restored_path(restore: RestorePass, path: str) -> bool:
-    return local.is_inside(path, restore.path) and path not in restore.spared
+    return local.is_inside(path, restore.path) and path not in restore.unrestorable
 
 
 def _is_restored_or_ancestor(restore: RestorePass, path: str) -> bool:
@@ -160,6 +160,6 @@ def _is_restored_or_ancestor(restore: RestorePass, path: str) -> bool:
 
 def _is_relevant_ignore_file(restore: RestorePass, path: str) -> bool:
     """Whether a path is an ignore file that applies to something that is restored."""
-    if local.name(path) != FILE_NAME or path in restore.spared:
+    if local.name(path) != FILE_NAME or path in restore.unrestorable:
         return False
     return _is_restored_path(restore, path) or local.is_inside(restore.path, local.parent(path))
