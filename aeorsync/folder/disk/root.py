@@ -281,7 +281,7 @@ class SafeRoot:
         found = self._stat(path) if self.has_modes else None
         if found is None:
             return replace(synced, permissions=None)
-        confirmed = synced.permissions.confirmed(found.st_mode, self.settings.mode)
+        confirmed = synced.permissions.confirmed_on_disk(found.st_mode, self.settings.mode)
         # A chmod that is yet to be uploaded has to be found again by the next scan.
         is_pending = synced.permissions.local is not None and confirmed.is_changed(found.st_mode)
         is_racy = synced.is_racy or (is_pending and synced.kind is Kind.FILE)

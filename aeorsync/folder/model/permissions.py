@@ -28,7 +28,7 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     Attributes:
         shared: The restricted bits on the server.
-        local: The restricted bits on disk. Until `confirmed`, None means those of a new copy.
+        local: The restricted bits on disk. Until `confirmed_on_disk`, None means those of a new copy.
     """
 
     shared: int
@@ -38,7 +38,7 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """Whether the current ``mode`` of the local copy differs from the recorded permissions."""
         return self.local is not None and closed_by(mode) != self.local
 
-    def confirmed(self, mode: int, allowed: int) -> "Permissions":
+    def confirmed_on_disk(self, mode: int, allowed: int) -> "Permissions":
         """Return the permissions to record for a local copy that has ``mode``.
 
         ``allowed`` are the bits that the umask permits for new files. A restriction that the disk
