@@ -457,7 +457,7 @@ class FolderSync:
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(self.root, tag, identity.stored_id(ledger), chunking)
-        scope = RemoteScope.of(self.remote_path)
+        scope = RemoteScope.from_path(self.remote_path)
         transfers = TransferManager(self._clock)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)

@@ -134,7 +134,7 @@ class _Downloader:
     ) -> None:
         """Fetch the contents of a folder, or what they were ``then``, into a local folder."""
         path = path if then else await self._resolve_real_path(client, path)
-        found, scope = await self._found(client, path), RemoteScope.of(path)
+        found, scope = await self._found(client, path), RemoteScope.from_path(path)
         if then is not None:
             await then.apply(client, scope, found, self._report)
         if as_private(client):
@@ -184,12 +184,12 @@ class _Downloader:
     async def _found(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
         if self._state.snapshot is None and self._state.fork is None:
-            return await list_remote_folder(client, RemoteScope.of(path))
+            return await list_remote_folder(client, RemoteScope.from_path(path))
         return await self._walk_remote_folder(client, path)
 
     async def _walk_remote_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder in a snapshot or fork, where chunks are not listed."""
-        scope, state = RemoteScope.of(path), self._state
+        scope, state = RemoteScope.from_path(path), self._state
         found = {}
         async for entry in client.walk(path, snapshot=state.snapshot, fork=state.fork):
             inside = scope.relative(entry.path)

@@ -30,7 +30,7 @@ class SourceFolder:
     ) -> None:
         """Read the folder, or ``some`` of its entries; symlinks in it are not followed."""
         self.folder = folder
-        self.scope = RemoteScope.of(path)
+        self.scope = RemoteScope.from_path(path)
         self.taken: Container[str] = frozenset()
         self.problems: dict[str, str] = {}
         self._wish = wish

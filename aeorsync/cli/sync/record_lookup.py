@@ -40,7 +40,7 @@ async def look_up_cluster(
             is_it = note.has_address(url)
             if server.cluster and place.ledger.exists() and not note.is_private:
                 is_it |= await server_recognizes_ledger(
-                    client, RemoteScope.of(path), place.ledger, server.cluster
+                    client, RemoteScope.from_path(path), place.ledger, server.cluster
                 )
         if is_it:
             return place, server.cluster

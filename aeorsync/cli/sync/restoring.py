@@ -104,7 +104,7 @@ def find_folder(where: ServerPath) -> "LocalFolder | None":
     else:
         known = [(one.record, one.status) for one in find_synced_paths(str(where.local))]
     for record, note in known:
-        is_inside = RemoteScope.of(note.path).relative(where.path.rstrip("/")) is not None
+        is_inside = RemoteScope.from_path(note.path).relative(where.path.rstrip("/")) is not None
         if is_inside and note.has_address(where.node.url) and record.ledger.exists():
             return LocalFolder(where, record, note)
     return None
@@ -123,7 +123,7 @@ class LocalFolder:
         self._node = where.node
         self._record = record
         self._note = note
-        self._scope = RemoteScope.of(note.path)
+        self._scope = RemoteScope.from_path(note.path)
         self._inside = self._relative(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()

@@ -198,7 +198,7 @@ class RemoteScope(NamedTuple):
     prefix: str
 
     @classmethod
-    def of(cls, path: str) -> "RemoteScope":
+    def from_path(cls, path: str) -> "RemoteScope":
         """Return the scope of a path, with or without slashes at its ends."""
         inner = path.strip("/")
         return cls(f"/{inner}" if inner else "")
