@@ -213,7 +213,7 @@ class LocalWriter:
             folder.make_folder(name, download.remote.closed)
             return {
                 download.path: SyncedState(
-                    local.FOLDER, permissions=download.remote.permissions(download.synced)
+                    local.FOLDER, permissions=download.remote.synced_permissions(download.synced)
                 )
             }
 
@@ -415,7 +415,7 @@ class LocalWriter:
         # the mtime is too recent. The ctime does not count, because the installation itself
         # changed it.
         is_racy = local.is_recent_timestamp(fingerprint.mtime_ns, self._clock.now_ns())
-        remote_state, permissions = download.remote, download.remote.permissions(download.synced)
+        remote_state, permissions = download.remote, download.remote.synced_permissions(download.synced)
         return SyncedState(
             fingerprint,
             remote_state.mtime_ns,

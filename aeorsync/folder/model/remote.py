@@ -180,9 +180,9 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
         synced = SyncedState(
             fingerprint, self.mtime_ns, self.content, chunks, self.base, self.version
         )
-        return replace(synced, permissions=self.permissions(None))
+        return replace(synced, permissions=self.synced_permissions(None))
 
-    def permissions(self, synced: SyncedState | None) -> Permissions | None:
+    def synced_permissions(self, synced: SyncedState | None) -> Permissions | None:
         """Return the synced permissions once this replaces ``synced``. None for a symlink."""
         if self.kind == Kind.SYMLINK:
             return None

@@ -47,7 +47,7 @@ class Download(NamedTuple):
     def granted_bits(self) -> int:
         """The read permission bits that were granted since the path was last synced."""
         return opened_bits(
-            self.synced.permissions if self.synced else None, self.remote.permissions(self.synced)
+            self.synced.permissions if self.synced else None, self.remote.synced_permissions(self.synced)
         )
 
 

@@ -282,7 +282,7 @@ class RemoteChangeReader:
             and synced.permissions is None
             and path not in self._unrecorded_downloads
         ):
-            known = replace(synced, permissions=state.permissions(None))
+            known = replace(synced, permissions=state.synced_permissions(None))
             self._ledger.add_permissions(path, self._context.root.confirm_permissions(path, known))
 
     def _is_recreated(self, path: str, synced: SyncedState, state: RemoteState) -> bool:

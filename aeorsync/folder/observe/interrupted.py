@@ -151,7 +151,7 @@ def _unapplied_changes(ledger: Ledger) -> Iterator[tuple[str, RemoteState]]:
 
 def _is_chmod(synced: SyncedState, state: RemoteState) -> bool:
     """Whether a version has the synced content but different permissions."""
-    before, after = synced.permissions, state.permissions(synced)
+    before, after = synced.permissions, state.synced_permissions(synced)
     return bool(
         synced.content == state.content and before and after and before.shared != after.shared
     )

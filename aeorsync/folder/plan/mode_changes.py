@@ -26,7 +26,7 @@ def decide_mode(
     """
     if synced is None or synced.permissions is None or synced.kind is not Kind.FILE:
         return None
-    remote_permissions = reported and reported.permissions(synced)
+    remote_permissions = reported and reported.synced_permissions(synced)
     if (
         remote_permissions
         and remote_permissions.shared != synced.permissions.shared
