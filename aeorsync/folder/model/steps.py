@@ -224,7 +224,7 @@ class Plan(msgspec.Struct):
     copy_edits: list[EditCopy] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
 
-    def moves(self) -> dict[str, DeleteRemote]:
+    def find_moves(self) -> dict[str, DeleteRemote]:
         """Return the deletions whose content is uploaded at another path, by that path."""
         gone: dict[bytes, list[DeleteRemote]] = {}
         for delete in reversed(self.remote_deletes):

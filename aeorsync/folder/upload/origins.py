@@ -119,7 +119,7 @@ def _moved_files(root: SafeRoot, plan: Plan, files: list[Upload]) -> dict[str, M
         {source.path for source in moved.values()},
         {g.path: g.fingerprint for g in files},
     )
-    for path, delete in plan.moves().items():
+    for path, delete in plan.find_moves().items():
         if delete.path not in used and _is_unchanged(
             fingerprints[path], delete.synced.fingerprint
         ):

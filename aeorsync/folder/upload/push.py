@@ -119,7 +119,7 @@ class _Push:
         self._paths = {upload.path for upload in plan.uploads} | {
             delete.path for delete in plan.remote_deletes
         }
-        self._moves = plan.moves()
+        self._moves = plan.find_moves()
         self._sources = plan.move_sources(self._moves)
         self._progress = ProgressCounter(
             Phase.PUSH, context.report, total, plan.upload_bytes(self._moves)
