@@ -61,7 +61,7 @@ PER_FILE_ERRORS: Final = (
     StaleError,
 )
 """Errors that affect only one file. Others, such as a lost connection, end the pass."""
-_CHUNK: Final = 128 * KIB
+_AVERAGE_CHUNK_SIZE: Final = 128 * KIB
 """Average size of a chunk."""
 _PIECE: Final = 4 * MIB
 _Parts: TypeAlias = list[tuple[bytes, Buffer | None]]
@@ -139,7 +139,7 @@ class _Download:
                     lambda: self._is_broken or self._pieces_started - self._pieces_written < MAX_BUFFERED_PIECES
                 )
             number, at = self._pieces_started, self._next_chunk_index
-            ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _CHUNK)]
+            ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _AVERAGE_CHUNK_SIZE)]
             self._pieces_started += 1
             self._next_chunk_index += len(ids)
         if not ids or self._is_broken:
