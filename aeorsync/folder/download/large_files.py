@@ -63,7 +63,7 @@ PER_FILE_ERRORS: Final = (
 """Errors that affect only one file. Others, such as a lost connection, end the pass."""
 _AVERAGE_CHUNK_SIZE: Final = 128 * KIB
 """Average size of a chunk."""
-_PIECE: Final = 4 * MIB
+_READ_BLOCK_SIZE: Final = 4 * MIB
 _Parts: TypeAlias = list[tuple[bytes, Buffer | None]]
 """Chunk IDs with their file data, which is None if the chunk is not available."""
 
@@ -309,7 +309,7 @@ def _resume_from_partial(partial_file: _PartialFile, ids: list[bytes], chunking:
     """Find the complete chunks at the start of a partly written file."""
     chunker, expected = Chunker(chunking), iter(ids)
     at = 0
-    while data := os.pread(partial_file.file.handle, _PIECE, at):
+    while data := os.pread(partial_file.file.handle, _READ_BLOCK_SIZE, at):
         bridge.raise_if_cancelled()
         at += len(data)
         for chunk in chunker.feed(data):
