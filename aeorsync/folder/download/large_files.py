@@ -64,7 +64,7 @@ PER_FILE_ERRORS: Final = (
 _AVERAGE_CHUNK_SIZE: Final = 128 * KIB
 """Average size of a chunk."""
 _READ_BLOCK_SIZE: Final = 4 * MIB
-_Parts: TypeAlias = list[tuple[bytes, Buffer | None]]
+_ChunkData: TypeAlias = list[tuple[bytes, Buffer | None]]
 """Chunk IDs with their file data, which is None if the chunk is not available."""
 
 
@@ -81,7 +81,7 @@ class _PartialFile:
     file_hasher: blake3 = field(default_factory=hasher)
     chunks: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def append_chunks(self, found: _Parts, limit: int) -> None:
+    def append_chunks(self, found: _ChunkData, limit: int) -> None:
         """Append some chunks. The file may have ``limit`` bytes in all."""
         before = self.file.size
         for name, plain in found:
@@ -178,7 +178,7 @@ class _Download:
         """Close the file."""
         await bridge.run_shielded(self._close)
 
-    async def _fetch_piece(self, ids: list[bytes]) -> _Parts:
+    async def _fetch_piece(self, ids: list[bytes]) -> _ChunkData:
         """Return the data of some chunks. Several pieces are verified and decrypted at once."""
         context, on_disk = self.context, self._on_disk
         chunks = await fetch_chunks(context, ids, on_disk, self._bases)
@@ -194,7 +194,7 @@ class _Download:
                 self._read_chunk_data, ids, await fetch_chunks(context, ids, checked=True)
             )
 
-    async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _Parts) -> None:
+    async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _ChunkData) -> None:
         """Write a piece once those before it are written."""
         async with self._write_order:
             await self._write_order.wait_for(lambda: self._pieces_written == number or self._is_broken)
@@ -220,7 +220,7 @@ class _Download:
         self.context.root.require_free_space(self.path, self.size)
         return _PartialFile(folder.create_staged_file())
 
-    def _read_chunk_data(self, ids: list[bytes], chunks: list[Chunk]) -> _Parts:
+    def _read_chunk_data(self, ids: list[bytes], chunks: list[Chunk]) -> _ChunkData:
         with ChunkReader(self.context.root, chunks, self._on_disk) as sources:
             return [(name, sources.get(name)) for name in ids]
 
