@@ -96,7 +96,7 @@ class _PartialFile:
         durable.start_writing(self.file.handle, before, self.file.size - before)
 
 
-class _Download:
+class _ChunkedDownload:
     """Downloads a file in pieces.
 
     Attributes:
@@ -249,7 +249,7 @@ class _Download:
         file.close()
 
 
-class LargeDownload(_Download):
+class LargeDownload(_ChunkedDownload):
     """A resumable background download. See `transfers.Transfer`."""
 
     def _open_partial_file(self, folder: Directory) -> _PartialFile:
@@ -292,7 +292,7 @@ async def fetch_file(
 ) -> SyncedState | None:
     """Download and install a file of any size within a pass. Return None on failure."""
     # Do not resume: a partial file at this path belongs to a background transfer.
-    download = _Download(context, step)
+    download = _ChunkedDownload(context, step)
     try:
         while await download.transfer_piece():
             pass
