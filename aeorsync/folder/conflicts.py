@@ -41,7 +41,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.file_content import read_hash_or_target, read_modes
 from aeorsync.folder.disk.root import ParentGoneError
-from aeorsync.folder.download.large_files import fetch_file
+from aeorsync.folder.download.large_files import download_and_install
 from aeorsync.folder.download.local_writer import LocalWriter
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
@@ -317,7 +317,7 @@ class _ConflictCopyUpdater:
     async def _download_copy(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
             return (await bridge.run(self._writer.make_symlinks, [download])).get(download.path)
-        return await fetch_file(self._context, self._writer, download)
+        return await download_and_install(self._context, self._writer, download)
 
     def _used_names(self) -> set[str] | None:
         try:

@@ -287,7 +287,7 @@ class LargeDownload(_ChunkedDownload):
         return remote_state is not None and remote_state.content == self.step.remote.content
 
 
-async def fetch_file(
+async def download_and_install(
     context: PassContext, writer: LocalWriter, step: Download
 ) -> SyncedState | None:
     """Download and install a file of any size within a pass. Return None on failure."""
