@@ -61,14 +61,14 @@ MAX_OPEN_DIRECTORIES: Final = 200
 """Folders that are held open at a time."""
 
 
-def are_few(count: int) -> bool:
+def are_individual_fsyncs_faster(count: int) -> bool:
     """Whether this many individual fsyncs are faster than syncing the file system."""
     return count <= MAX_INDIVIDUAL_FSYNCS
 
 
 def should_fsync_each(root: SafeRoot, count: int) -> bool:
     """Whether to fsync this many entries individually instead of the file system."""
-    return are_few(count) or not root.has_reliable_sync
+    return are_individual_fsyncs_faster(count) or not root.has_reliable_sync
 
 
 class NoFolderError(ConflictError):
