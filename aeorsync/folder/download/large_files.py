@@ -33,7 +33,7 @@ from aeorsync.folder.disk.directory import Directory, NameCollisionError, Staged
 from aeorsync.folder.disk.root import BadNameError, DiskError, translate_disk_errors
 from aeorsync.folder.download.local_writer import (
     LocalWriter,
-    NoFolderError,
+    NotADirectoryConflictError,
     OpenDirectories,
     set_metadata,
 )
@@ -57,7 +57,7 @@ PER_FILE_ERRORS: Final = (
     DiskError,
     ForgedError,
     NameCollisionError,
-    NoFolderError,
+    NotADirectoryConflictError,
     StaleError,
 )
 """Errors that affect only one file. Others, such as a lost connection, end the pass."""

@@ -71,7 +71,7 @@ def should_fsync_each(root: SafeRoot, count: int) -> bool:
     return are_individual_fsyncs_faster(count) or not root.has_reliable_sync
 
 
-class NoFolderError(ConflictError):
+class NotADirectoryConflictError(ConflictError):
     """One side has a directory and the other side has something else. Both are kept."""
 
 
@@ -150,14 +150,14 @@ class OpenDirectories:
             return self._root.open_descriptor(path)
 
     def _require_folders(self, path: str) -> None:
-        """Raise `NoFolderError` if the path or an ancestor exists and is not a directory."""
+        """Raise `NotADirectoryConflictError` if the path or an ancestor exists and is not a directory."""
         for ancestor in sorted(local.path_and_ancestors(path)):
             with self._root.open_directory(local.parent(ancestor)) as folder:
                 found = folder.stat(local.name(ancestor))
             if found is None:
                 return
             if not stat.S_ISDIR(found.st_mode):
-                raise NoFolderError(
+                raise NotADirectoryConflictError(
                     f"{local.printable(ancestor)} is not a folder here, but on the server it is a "
                     "folder that contains this path; both were kept. Rename yours, and the "
                     "folder will be downloaded"
@@ -294,7 +294,7 @@ class LocalWriter:
         def remove(folders: OpenDirectories, step: DeleteLocal) -> StateUpdates:
             try:
                 folder, name = folders.open_parent(step.path, create=False), local.name(step.path)
-            except NoFolderError:
+            except NotADirectoryConflictError:
                 return {step.path: None}
             if step.fingerprint.kind is Kind.DIRECTORY:
                 if not folder.remove_folder(name):
@@ -347,7 +347,7 @@ class LocalWriter:
                 self.replaced.add(path)
         elif isinstance(error, CorruptError):
             self._context.report_problem(path, ProblemReason.MISSING_CONTENT, error.message)
-        elif isinstance(error, NameCollisionError | NoFolderError):
+        elif isinstance(error, NameCollisionError | NotADirectoryConflictError):
             self._context.report_problem(path, ProblemReason.CLASH, error.message)
         elif isinstance(error, BadNameError):
             self._context.report_problem(path, ProblemReason.NAME, error.message)
@@ -364,7 +364,7 @@ class LocalWriter:
             )
             return download.fingerprint
         if not folder.remove_folder(local.name(download.path)):
-            raise NoFolderError(
+            raise NotADirectoryConflictError(
                 "it is a file on the server now, and here a folder that still has files in it;"
                 " both stay. Rename or delete your folder"
             )
