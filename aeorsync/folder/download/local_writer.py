@@ -75,7 +75,7 @@ class NotADirectoryConflictError(ConflictError):
     """One side has a directory and the other side has something else. Both are kept."""
 
 
-class Step(Protocol):
+class PathStep(Protocol):
     """A change at one path."""
 
     @property
@@ -83,7 +83,7 @@ class Step(Protocol):
         """The path."""
 
 
-S = TypeVar("S", bound=Step)
+S = TypeVar("S", bound=PathStep)
 StateUpdates: TypeAlias = dict[str, SyncedState | None]
 """New synced states by path. None removes the synced state."""
 
