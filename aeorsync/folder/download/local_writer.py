@@ -254,11 +254,11 @@ class LocalWriter:
 
         return self._apply_each(downloads, touch, syncs_filesystem=not should_fsync)
 
-    def move(self, moves: Sequence["Move"]) -> StateUpdates:
+    def move(self, moves: Sequence["LocalMove"]) -> StateUpdates:
         """Move deleted files to the paths of new ones; a file that changed stays where it is."""
         should_fsync = should_fsync_each(self._context.root, len(moves))
 
-        def move(folders: OpenDirectories, step: Move) -> StateUpdates:
+        def move(folders: OpenDirectories, step: LocalMove) -> StateUpdates:
             source, download, chunks = step
             # The file keeps its permissions, so it also keeps their synced state.
             download = download._replace(synced=self._context.ledger.synced_state(source.path))
@@ -428,7 +428,7 @@ class LocalWriter:
         )
 
 
-class Move(NamedTuple):
+class LocalMove(NamedTuple):
     """A file that is deleted at one path and appears at another, with its packed chunk list."""
 
     source: DeleteLocal

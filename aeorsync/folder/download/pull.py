@@ -39,7 +39,7 @@ from aeorsync.folder.download.local_writer import (
     MAX_OPEN_DIRECTORIES,
     DownloadBatch,
     LocalWriter,
-    Move,
+    LocalMove,
     StateUpdates,
 )
 from aeorsync.folder.model import local
@@ -149,7 +149,7 @@ class _Pull:
         moved = {step.path for step in moves if step.source.path not in self._deletes}
         return [step for step in downloads if step.path not in moved]
 
-    def _find_moves(self, downloads: list[Download]) -> list[Move]:
+    def _find_moves(self, downloads: list[Download]) -> list[LocalMove]:
         wanted: dict[bytes, list[Download]] = defaultdict(list)
         for step in downloads:
             if step.fingerprint is None and step.remote.kind == Kind.FILE and step.remote.size:
@@ -164,7 +164,7 @@ class _Pull:
                 and source.fingerprint.kind is Kind.FILE
                 and (waiting := wanted.get(synced.content))
             ):
-                moves.append(Move(source, waiting.pop(0), synced.chunks))
+                moves.append(LocalMove(source, waiting.pop(0), synced.chunks))
         return moves
 
     # Files
