@@ -494,7 +494,7 @@ class DownloadBatch:
         self.folders.close()
 
     def _write_temp_file(self, sources: ChunkReader, download: Download) -> None:
-        data, packed = _assemble(download, sources)
+        data, packed = _assemble_file(download, sources)
         folder = self.folders.open_parent(download.path)
         with translate_disk_errors(download.path):
             file = folder.create_staged_file()
@@ -511,7 +511,7 @@ class DownloadBatch:
         self._staged.append((download, file, packed))
 
 
-def _assemble(download: Download, sources: ChunkReader) -> tuple[bytes, bytes]:
+def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, bytes]:
     """Return the verified data of a file and its packed chunk list.
 
     Raises:
