@@ -575,12 +575,12 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
         with suppress(ParentGoneError), context.root.open_parent(new) as (folder, name):
             if names.rename_to_variant(folder.handle, local.name(old), name):
                 folder.sync()
-                _move_records(context.ledger, old, new)
+                _move_ledger_records(context.ledger, old, new)
                 done = True
     return done
 
 
-def _move_records(ledger: Ledger, old: str, new: str) -> None:
+def _move_ledger_records(ledger: Ledger, old: str, new: str) -> None:
     """Move the ledger's records of a directory's contents to the new name."""
 
     def named(path: str) -> str:
