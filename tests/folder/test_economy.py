@@ -77,7 +77,7 @@ def test_the_journal_is_read_once_for_all_passes(
 def test_consecutive_download_batches_share_their_fsyncs(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pull, "MAX_FILES", 10)
+    monkeypatch.setattr(pull, "MAX_BATCH_FILES", 10)
     a.make(*numbered("f", 30))
     a.sync()
     synced = counted(monkeypatch, SafeRoot, "sync")

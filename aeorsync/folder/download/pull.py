@@ -53,7 +53,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.deltas import Bases
 
-MAX_FILES: Final = 1000
+MAX_BATCH_FILES: Final = 1000
 
 
 async def pull(context: PassContext, plan: Plan, clock: WallClock) -> None:
@@ -122,8 +122,8 @@ class _Pull:
     async def _apply_in_batches(
         self, apply_batch: Callable[[list[Download]], StateUpdates], downloads: list[Download]
     ) -> None:
-        for at in range(0, len(downloads), MAX_FILES):
-            some = downloads[at : at + MAX_FILES]
+        for at in range(0, len(downloads), MAX_BATCH_FILES):
+            some = downloads[at : at + MAX_BATCH_FILES]
             await bridge.run(interrupted.log_replacements, self._context.ledger, some)
             await self._record_and_report(some, await bridge.run(apply_batch, some))
 
@@ -132,8 +132,8 @@ class _Pull:
     async def _apply_moves(self, downloads: list[Download]) -> list[Download]:
         """Move the files that need not be fetched, and return the rest."""
         moves, stats = await bridge.run(self._find_moves, downloads), self._context.stats
-        for at in range(0, len(moves), MAX_FILES):
-            some = moves[at : at + MAX_FILES]
+        for at in range(0, len(moves), MAX_BATCH_FILES):
+            some = moves[at : at + MAX_BATCH_FILES]
             updates = await bridge.run(self._writer.move, some)
             await bridge.run(self._context.record_synced, updates)
             # If a move fails, the file is fetched, and the old one deleted.
@@ -207,7 +207,7 @@ class _Pull:
                 continue
             folders.add(local.parent(step.path))
             is_full = size + step.remote.size > max_bytes or len(folders) > MAX_OPEN_DIRECTORIES
-            if batch and (is_full or len(batch) >= MAX_FILES):
+            if batch and (is_full or len(batch) >= MAX_BATCH_FILES):
                 yield batch
                 batch, size, folders = [], 0, {local.parent(step.path)}
             batch.append(step)
