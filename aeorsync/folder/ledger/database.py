@@ -16,7 +16,7 @@ from typing import Any, Final, Self
 from aeorsync.errors import AeorError, CorruptError, UnavailableError
 from aeorsync.folder.ledger import permissions
 
-_BUSY_S: Final = 10.0
+_BUSY_TIMEOUT_S: Final = 10.0
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_VERSION: Final = 2
@@ -241,7 +241,7 @@ def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
     """Open the file of a ledger, and create it when it does not exist; its writes are durable."""
     db = sqlite3.connect(
         f"{path.absolute().as_uri()}?mode=ro" if read_only else path,
-        timeout=_BUSY_S,
+        timeout=_BUSY_TIMEOUT_S,
         isolation_level=None,
         check_same_thread=False,
         uri=read_only,
