@@ -19,7 +19,7 @@ from aeorsync.folder.ledger import permissions
 _BUSY_TIMEOUT_S: Final = 10.0
 
 SCHEMA_VERSION: Final = 1
-PRIVATE_VERSION: Final = 2
+PRIVATE_SCHEMA_VERSION: Final = 2
 """The schema version of private folders. Older clients, which would not encrypt, refuse it."""
 SCHEMA: Final = """
 CREATE TABLE folders (
@@ -165,12 +165,12 @@ class LedgerFile:
     @property
     def is_private(self) -> bool:
         """Whether it is the ledger of a private folder."""
-        return bool(self.select("PRAGMA user_version")[0][0] == PRIVATE_VERSION)
+        return bool(self.select("PRAGMA user_version")[0][0] == PRIVATE_SCHEMA_VERSION)
 
     def make_private(self) -> None:
         """Mark it as the ledger of a private folder, durably."""
         with self.transaction():
-            self._db.execute(f"PRAGMA user_version={PRIVATE_VERSION}")
+            self._db.execute(f"PRAGMA user_version={PRIVATE_SCHEMA_VERSION}")
 
     def detect_external_writes(self) -> None:
         """Invalidate the caches if another process has written to the database."""
@@ -255,7 +255,7 @@ def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
             db.executescript(
                 f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
             )
-        elif version not in {SCHEMA_VERSION, PRIVATE_VERSION}:
+        elif version not in {SCHEMA_VERSION, PRIVATE_SCHEMA_VERSION}:
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
         db.execute("SELECT count(*) FROM notes").fetchone()
         on_error.pop_all()
