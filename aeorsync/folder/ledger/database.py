@@ -76,7 +76,7 @@ CREATE TABLE notes (
     value TEXT NOT NULL
 ) WITHOUT ROWID;
 """
-_RECENT: Final = """
+_CREATE_RECENT_TABLES: Final = """
 BEGIN IMMEDIATE;
 CREATE TABLE IF NOT EXISTS recent_additions (
     path  TEXT PRIMARY KEY,
@@ -141,7 +141,7 @@ class LedgerFile:
             permissions.add_table(self._db, read_only=read_only)
             text = "SELECT 1 FROM sqlite_master WHERE name = 'recent_deletions'"
             if not (read_only or self.select(text)):
-                self._db.executescript(_RECENT)
+                self._db.executescript(_CREATE_RECENT_TABLES)
             self._data_version = self.select("PRAGMA data_version")
             self._inode = path.stat().st_ino if path.exists() else 0  # it may be in memory
         except sqlite3.OperationalError as error:
