@@ -24,7 +24,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger.database import RecordsError
+from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError
 from aeorsync.folder.model.events import Outcome, ProblemReason
@@ -44,7 +44,7 @@ _CODES: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (ForgedError, Exit.PROBLEMS),
     (BusyError, Exit.DATA_LOCKED),
     (CorruptError, Exit.DAMAGED),
-    (RecordsError, Exit.PROBLEMS),
+    (LedgerWriteError, Exit.PROBLEMS),
     (UnavailableError, Exit.NODE_UNREACHABLE),
     (UnconfirmedError, Exit.NODE_UNREACHABLE),
     (UnauthorizedError, Exit.NODE_REFUSED),

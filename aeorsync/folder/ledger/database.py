@@ -98,7 +98,7 @@ COMMIT;
 """The tables of `recent`, which are added to a ledger that lacks them."""
 
 
-class RecordsError(UnavailableError):
+class LedgerWriteError(UnavailableError):
     """The ledger could not be written. Syncing resumes when the disk accepts writes."""
 
     def __init__(self, path: Path, error: sqlite3.Error) -> None:
@@ -217,7 +217,7 @@ class LedgerFile:
                     self._db.execute("ROLLBACK")
                 self.cache_epoch += 1
                 if isinstance(error, sqlite3.OperationalError):
-                    raise RecordsError(self.path, error) from error
+                    raise LedgerWriteError(self.path, error) from error
                 if isinstance(error, sqlite3.DatabaseError):
                     raise CorruptError(f"{self.path} is damaged: {error}") from error
                 raise

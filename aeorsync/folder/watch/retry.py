@@ -29,7 +29,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.folder.disk.root import DiskError, RootGoneError
-from aeorsync.folder.ledger.database import RecordsError
+from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.model.events import Blocked, Cause, Failure, Offline, Online, Report, Resumed
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.runtime import randomness
@@ -55,7 +55,7 @@ _CAUSES: Final[tuple[tuple[type[Exception], Cause], ...]] = (
     (DeniedError, Cause.REFUSED),
     (BusyError, Cause.BUSY),
     (CorruptError, Cause.DAMAGED),
-    (RecordsError, Cause.DISK),
+    (LedgerWriteError, Cause.DISK),
     (DiskError, Cause.DISK),
     (OSError, Cause.DISK),
     (StartupError, Cause.DISK),

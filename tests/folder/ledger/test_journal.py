@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.versions import Kind
-from aeorsync.folder.ledger.database import RecordsError
+from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.ledger.journal import ChangeKind, PathRecords
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import Fingerprint, SyncedState
@@ -132,7 +132,7 @@ def test_a_failed_write_does_not_change_the_cache(ledger: Ledger) -> None:
     ledger.journal.cursor = "before"
     pages = ledger.select("PRAGMA page_count")[0][0]
     ledger.select(f"PRAGMA max_page_count = {pages}")
-    with pytest.raises(RecordsError):
+    with pytest.raises(LedgerWriteError):
         ledger.journal.cursor = "x" * 100_000
     assert ledger.journal.cursor == "before"
 
