@@ -52,7 +52,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger import heartbeat
-from aeorsync.folder.ledger.database import LedgerFile, RecordsLostError
+from aeorsync.folder.ledger.database import LedgerFile, LedgerLostError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, SyncedWith
@@ -240,7 +240,7 @@ class FolderRunner:
         while True:
             try:
                 return await self._sync(self._find_node())
-            except RecordsLostError as error:
+            except LedgerLostError as error:
                 self._report(events.Noted("", error.message))
 
     async def _sync(self, node: TargetNode) -> int:

@@ -30,7 +30,7 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
 from aeorsync.errors import AeorError, BusyError, DeniedError
 from aeorsync.folder.ledger import heartbeat, pause
-from aeorsync.folder.ledger.database import RecordsLostError
+from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.registry import FolderRegistry, SyncedWith
 from aeorsync.folder.model.events import Noted, Report
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
@@ -108,7 +108,7 @@ class Watcher:
                 await run_until_first_done(self._attempt(sync), self._until_paused())
             except _ForgottenError:
                 await self._until_synced_again()
-            except RecordsLostError as error:
+            except LedgerLostError as error:
                 self._report(Noted("", error.message))
                 await asyncio.sleep(FIRST_PAUSE_S)
             except Exception as error:

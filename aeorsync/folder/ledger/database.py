@@ -108,7 +108,7 @@ class LedgerWriteError(UnavailableError):
         )
 
 
-class RecordsLostError(AeorError):
+class LedgerLostError(AeorError):
     """The file was deleted or replaced while it was in use."""
 
 
@@ -157,7 +157,7 @@ class LedgerFile:
         with suppress(OSError):
             if self.path.stat().st_ino == self._inode:
                 return
-        raise RecordsLostError(
+        raise LedgerLostError(
             f"aeorsync's records, {self.path}, were deleted. Both sides will be compared "
             "again by content, and nothing is lost"
         )
