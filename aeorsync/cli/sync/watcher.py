@@ -166,7 +166,7 @@ class Watcher:
         text = "this folder was forgotten, and is no longer synced. To resume, run"
         self._report(Noted("", f"{text} `{sync_command(self._folder)}`"))
         while True:
-            await asyncio.sleep(heartbeat.EVERY_S)
+            await asyncio.sleep(heartbeat.INTERVAL_S)
             with suppress(OSError):
                 if await bridge.run(self._take_new_record):
                     break
@@ -257,7 +257,7 @@ class Watcher:
 
     async def _beat_forever(self) -> None:
         while True:
-            await asyncio.sleep(heartbeat.EVERY_S)
+            await asyncio.sleep(heartbeat.INTERVAL_S)
             # This hangs with the folder's disk, and so stops the heartbeat.
             await bridge.run(os.access, self._folder.local, os.R_OK)
             await bridge.run(self._write_heartbeat)

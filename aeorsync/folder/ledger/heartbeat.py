@@ -28,7 +28,7 @@ from typing import Final
 from aeorsync.runtime.clock import SystemClock
 
 FILE: Final = "heartbeat"
-EVERY_S: Final = 2.0
+INTERVAL_S: Final = 2.0
 MAX_AGE_S: Final = 30
 _RESPONSIBLE: Final = 0
 _STANDBY: Final = 1
