@@ -30,7 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 FILE: Final = "heartbeat"
 INTERVAL_S: Final = 2.0
 MAX_AGE_S: Final = 30
-_RESPONSIBLE: Final = 0
+_OWNER_LOCK_BYTE: Final = 0
 _STANDBY: Final = 1
 _FIRST_SECOND: Final = 2
 _TO_THE_END: Final = 0
@@ -62,7 +62,7 @@ class Heartbeat:
 
     def claim(self, record: Path) -> bool:
         """Become responsible for a record. Return False if it is missing or already claimed."""
-        if not (self._open(record) and self._lock(_RESPONSIBLE)):
+        if not (self._open(record) and self._lock(_OWNER_LOCK_BYTE)):
             return False
         self._unlock(_STANDBY, 1)
         return True
@@ -72,7 +72,7 @@ class Heartbeat:
         if self._open(record):
             self._lock(_STANDBY)
             self._unlock(_FIRST_SECOND, _TO_THE_END)
-            self._unlock(_RESPONSIBLE, 1)
+            self._unlock(_OWNER_LOCK_BYTE, 1)
 
     def beat(self, *, is_current: bool) -> None:
         """Signal that the client is responding, or that it is hung if its status is outdated."""
@@ -124,7 +124,7 @@ def read(record: Path) -> Liveness:
     """Return the state of the client that watches the folder of a record, in another process."""
     with suppress(OSError), (record / FILE).open("rb", buffering=0) as file:
         handle = file.fileno()
-        if not _is_locked(handle, _RESPONSIBLE, 1):
+        if not _is_locked(handle, _OWNER_LOCK_BYTE, 1):
             return Liveness.STANDBY if _is_locked(handle, _STANDBY, 1) else Liveness.ABSENT
         oldest = max(1, int(SystemClock().monotonic()) - MAX_AGE_S)
         if _is_locked(handle, _FIRST_SECOND + oldest, _TO_THE_END):
