@@ -31,7 +31,7 @@ FILE: Final = "heartbeat"
 INTERVAL_S: Final = 2.0
 MAX_AGE_S: Final = 30
 _OWNER_LOCK_BYTE: Final = 0
-_STANDBY: Final = 1
+_STANDBY_LOCK_BYTE: Final = 1
 _FIRST_SECOND: Final = 2
 _TO_THE_END: Final = 0
 
@@ -64,13 +64,13 @@ class Heartbeat:
         """Become responsible for a record. Return False if it is missing or already claimed."""
         if not (self._open(record) and self._lock(_OWNER_LOCK_BYTE)):
             return False
-        self._unlock(_STANDBY, 1)
+        self._unlock(_STANDBY_LOCK_BYTE, 1)
         return True
 
     def stand_by(self, record: Path) -> None:
         """Leave the responsibility to the process that syncs the folder."""
         if self._open(record):
-            self._lock(_STANDBY)
+            self._lock(_STANDBY_LOCK_BYTE)
             self._unlock(_FIRST_SECOND, _TO_THE_END)
             self._unlock(_OWNER_LOCK_BYTE, 1)
 
@@ -125,7 +125,7 @@ def read(record: Path) -> Liveness:
     with suppress(OSError), (record / FILE).open("rb", buffering=0) as file:
         handle = file.fileno()
         if not _is_locked(handle, _OWNER_LOCK_BYTE, 1):
-            return Liveness.STANDBY if _is_locked(handle, _STANDBY, 1) else Liveness.ABSENT
+            return Liveness.STANDBY if _is_locked(handle, _STANDBY_LOCK_BYTE, 1) else Liveness.ABSENT
         oldest = max(1, int(SystemClock().monotonic()) - MAX_AGE_S)
         if _is_locked(handle, _FIRST_SECOND + oldest, _TO_THE_END):
             return Liveness.ALIVE
