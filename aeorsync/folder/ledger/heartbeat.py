@@ -33,7 +33,7 @@ MAX_AGE_S: Final = 30
 _OWNER_LOCK_BYTE: Final = 0
 _STANDBY_LOCK_BYTE: Final = 1
 _FIRST_HEARTBEAT_BYTE: Final = 2
-_TO_THE_END: Final = 0
+_LOCK_TO_END_OF_FILE: Final = 0
 
 
 class Liveness(Enum):
@@ -71,7 +71,7 @@ class Heartbeat:
         """Leave the responsibility to the process that syncs the folder."""
         if self._open(record):
             self._lock(_STANDBY_LOCK_BYTE)
-            self._unlock(_FIRST_HEARTBEAT_BYTE, _TO_THE_END)
+            self._unlock(_FIRST_HEARTBEAT_BYTE, _LOCK_TO_END_OF_FILE)
             self._unlock(_OWNER_LOCK_BYTE, 1)
 
     def beat(self, *, is_current: bool) -> None:
@@ -79,7 +79,7 @@ class Heartbeat:
         seconds = int(SystemClock().monotonic())
         if not is_current:
             self._lock(_FIRST_HEARTBEAT_BYTE)
-            self._unlock(_FIRST_HEARTBEAT_BYTE + 1, _TO_THE_END)
+            self._unlock(_FIRST_HEARTBEAT_BYTE + 1, _LOCK_TO_END_OF_FILE)
         elif self._lock(_FIRST_HEARTBEAT_BYTE + seconds) and seconds:
             self._unlock(_FIRST_HEARTBEAT_BYTE, seconds)
 
@@ -127,9 +127,9 @@ def read(record: Path) -> Liveness:
         if not _is_locked(handle, _OWNER_LOCK_BYTE, 1):
             return Liveness.STANDBY if _is_locked(handle, _STANDBY_LOCK_BYTE, 1) else Liveness.ABSENT
         oldest = max(1, int(SystemClock().monotonic()) - MAX_AGE_S)
-        if _is_locked(handle, _FIRST_HEARTBEAT_BYTE + oldest, _TO_THE_END):
+        if _is_locked(handle, _FIRST_HEARTBEAT_BYTE + oldest, _LOCK_TO_END_OF_FILE):
             return Liveness.ALIVE
-        has_beaten = _is_locked(handle, _FIRST_HEARTBEAT_BYTE, _TO_THE_END)
+        has_beaten = _is_locked(handle, _FIRST_HEARTBEAT_BYTE, _LOCK_TO_END_OF_FILE)
         return Liveness.HUNG if has_beaten else Liveness.STARTING
     return Liveness.ABSENT
 
