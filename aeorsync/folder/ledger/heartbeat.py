@@ -11,7 +11,7 @@ The client locks single bytes of the empty file ``heartbeat`` in the folder's re
 So nothing is written: a heartbeat works on a full disk and wakes no sleeping one. The locks end
 with the process. Neither a change of the wall clock nor a suspend makes a heartbeat look old.
 
-``sync forget`` makes the file one byte longer before it deletes the record (`dismiss`). A client
+``sync forget`` makes the file one byte longer before it deletes the record (`dismiss_watchers`). A client
 that has the file open still sees that, and so can tell this command from a lost record.
 
 These are POSIX locks. A process does not see its own, and loses them when it closes any descriptor
@@ -114,7 +114,7 @@ class Heartbeat:
             fcntl.lockf(self._handle, fcntl.LOCK_UN, length, start)
 
 
-def dismiss(record: Path) -> None:
+def dismiss_watchers(record: Path) -> None:
     """Tell all clients that are waiting for a record's folder not to open it again."""
     with suppress(FileNotFoundError):
         os.truncate(record / FILE, (record / FILE).stat().st_size + 1)

@@ -221,7 +221,7 @@ class FolderRecord:
         lock = PairLock(lock_path(self.ledger))
         try:
             if dismiss_watchers:
-                heartbeat.dismiss(self.folder)
+                heartbeat.dismiss_watchers(self.folder)
                 # First: a dismissed client resumes when it finds a ledger.
                 self.ledger.unlink(missing_ok=True)
             shutil.rmtree(self.folder)
