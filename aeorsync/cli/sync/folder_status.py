@@ -81,7 +81,7 @@ class FolderStatus(msgspec.Struct, frozen=True):
 def read_status(record: FolderRecord) -> FolderStatus | None:
     """Return the current status of a folder; None if its record has no note."""
     # The client writes the note before its first heartbeat, so the note is read last.
-    liveness, is_running = heartbeat.read(record.folder), record.is_running
+    liveness, is_running = heartbeat.read_liveness(record.folder), record.is_running
     note = record.read()
     if note is None:
         return None

@@ -135,7 +135,7 @@ def _screen_for(*, as_json: bool, quiet: bool, names: int) -> Screen:
 
 def _is_watched(places: FolderRegistry, folder: SyncFolder) -> bool:
     record = places.find_or_new(folder.local, folder.remote.url, folder.remote.path)
-    return heartbeat.read(record.folder) is not heartbeat.Liveness.ABSENT
+    return heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
 
 
 async def _run(keepers: "Sequence[FolderRunner]", sync_options: SyncOptions) -> int:

@@ -33,7 +33,7 @@ def forget(text: str | None, *, as_json: bool) -> int:
     place, note = _find_synced_folder(text, "forget")
     # Afterwards only the marker says that the folder is private.
     PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
-    is_watched = heartbeat.read(place.folder) is not heartbeat.Liveness.ABSENT
+    is_watched = heartbeat.read_liveness(place.folder) is not heartbeat.Liveness.ABSENT
     try:
         place.forget(dismiss_watchers=True)
         remove_sync_marker(place, note)

@@ -15,7 +15,7 @@ with the process. Neither a change of the wall clock nor a suspend makes a heart
 that has the file open still sees that, and so can tell this command from a lost record.
 
 These are POSIX locks. A process does not see its own, and loses them when it closes any descriptor
-of the file, so a client must not call `read` once it has a `Heartbeat` there.
+of the file, so a client must not call `read_liveness` once it has a `Heartbeat` there.
 """
 
 import fcntl
@@ -120,7 +120,7 @@ def dismiss_watchers(record: Path) -> None:
         os.truncate(record / FILE, (record / FILE).stat().st_size + 1)
 
 
-def read(record: Path) -> Liveness:
+def read_liveness(record: Path) -> Liveness:
     """Return the state of the client that watches the folder of a record, in another process."""
     with suppress(OSError), (record / FILE).open("rb", buffering=0) as file:
         handle = file.fileno()
