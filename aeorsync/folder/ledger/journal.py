@@ -35,8 +35,8 @@ from aeorsync.folder.model.steps import SentChange
 
 T = TypeVar("T")
 
-_GONE: Final = "gone "
-_ALL_GONE: Final = _GONE, "gone!"
+_TOMBSTONE_PREFIX: Final = "gone "
+_ALL_GONE: Final = _TOMBSTONE_PREFIX, "gone!"
 """All tombstone names lie between these two, because "!" is the character after the space."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _KEPT_DAYS: Final = 60
@@ -209,7 +209,7 @@ class Tombstones:
 
     def get(self, path: str) -> SyncedState | None:
         """Return the version and ETag that were deleted at a path; None if it has no tombstone."""
-        rows = self._file.select("SELECT value FROM notes WHERE name = ?", (_GONE + path,))
+        rows = self._file.select("SELECT value FROM notes WHERE name = ?", (_TOMBSTONE_PREFIX + path,))
         if not rows:
             return None
         _, version, base = rows[0][0].split(" ", 2)
@@ -218,7 +218,7 @@ class Tombstones:
     def is_recent(self, path: str, now_ns: int) -> bool:
         """Whether both sides have deleted a file at a path today or yesterday."""
         text = "SELECT 1 FROM notes WHERE name = ? AND CAST(value AS INTEGER) >= ?"
-        return bool(self._file.select(text, (_GONE + path, now_ns // _DAY_NS - 1)))
+        return bool(self._file.select(text, (_TOMBSTONE_PREFIX + path, now_ns // _DAY_NS - 1)))
 
     def has_folder(self, path: str) -> bool:
         """Whether both sides have deleted a folder at a path."""
@@ -229,7 +229,7 @@ class Tombstones:
         day = now_ns // _DAY_NS
         rows = [
             # The slash hides a folder, which has no version, from released clients.
-            (_GONE + path + "/" * is_folder(synced), f"{day} {synced.version} {synced.base}")
+            (_TOMBSTONE_PREFIX + path + "/" * is_folder(synced), f"{day} {synced.version} {synced.base}")
             for path, synced in gone
             if (synced.version and synced.base) or is_folder(synced)
         ]
@@ -248,11 +248,11 @@ class Tombstones:
     def paths(self) -> list[str]:
         """Return all paths that have a tombstone. A directory's path ends with a slash."""
         rows = self._file.select("SELECT name FROM notes WHERE name >= ? AND name < ?", _ALL_GONE)
-        return [name.removeprefix(_GONE) for (name,) in rows]
+        return [name.removeprefix(_TOMBSTONE_PREFIX) for (name,) in rows]
 
     def remove(self, paths: Iterable[str]) -> None:
         """Delete the tombstones of the given paths, in the form that `paths` returns."""
-        self._file.write("DELETE FROM notes WHERE name = ?", [(_GONE + path,) for path in paths])
+        self._file.write("DELETE FROM notes WHERE name = ?", [(_TOMBSTONE_PREFIX + path,) for path in paths])
 
     def clear(self) -> None:
         """Delete all tombstones."""
