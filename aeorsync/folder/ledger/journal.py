@@ -36,7 +36,7 @@ from aeorsync.folder.model.steps import SentChange
 T = TypeVar("T")
 
 _TOMBSTONE_PREFIX: Final = "gone "
-_ALL_GONE: Final = _TOMBSTONE_PREFIX, "gone!"
+_TOMBSTONE_NAME_RANGE: Final = _TOMBSTONE_PREFIX, "gone!"
 """All tombstone names lie between these two, because "!" is the character after the space."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _KEPT_DAYS: Final = 60
@@ -118,7 +118,7 @@ class _RecordCache:
             for name, text in self._file.select(
                 "SELECT name, value FROM notes WHERE name < ?"
                 " UNION ALL SELECT name, value FROM notes WHERE name >= ?",
-                _ALL_GONE,
+                _TOMBSTONE_NAME_RANGE,
             ):
                 kind, key = _split_kind_and_key(name)
                 self._known[kind][key] = text
@@ -205,7 +205,7 @@ class Tombstones:
 
     def __bool__(self) -> bool:
         text = "SELECT 1 FROM notes WHERE name >= ? AND name < ? LIMIT 1"
-        return bool(self._file.select(text, _ALL_GONE))
+        return bool(self._file.select(text, _TOMBSTONE_NAME_RANGE))
 
     def get(self, path: str) -> SyncedState | None:
         """Return the version and ETag that were deleted at a path; None if it has no tombstone."""
@@ -242,12 +242,12 @@ class Tombstones:
                 text = (
                     "DELETE FROM notes WHERE name >= ? AND name < ? AND CAST(value AS INTEGER) < ?"
                 )
-                self._file.write(text, [(*_ALL_GONE, day - _KEPT_DAYS)])
+                self._file.write(text, [(*_TOMBSTONE_NAME_RANGE, day - _KEPT_DAYS)])
                 self._texts.write("graves ", {"swept": str(day)})
 
     def paths(self) -> list[str]:
         """Return all paths that have a tombstone. A directory's path ends with a slash."""
-        rows = self._file.select("SELECT name FROM notes WHERE name >= ? AND name < ?", _ALL_GONE)
+        rows = self._file.select("SELECT name FROM notes WHERE name >= ? AND name < ?", _TOMBSTONE_NAME_RANGE)
         return [name.removeprefix(_TOMBSTONE_PREFIX) for (name,) in rows]
 
     def remove(self, paths: Iterable[str]) -> None:
@@ -256,7 +256,7 @@ class Tombstones:
 
     def clear(self) -> None:
         """Delete all tombstones."""
-        self._file.write("DELETE FROM notes WHERE name >= ? AND name < ?", [_ALL_GONE])
+        self._file.write("DELETE FROM notes WHERE name >= ? AND name < ?", [_TOMBSTONE_NAME_RANGE])
 
 
 class Hold(msgspec.Struct, frozen=True, kw_only=True):
