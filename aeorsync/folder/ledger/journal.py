@@ -39,7 +39,7 @@ _TOMBSTONE_PREFIX: Final = "gone "
 _TOMBSTONE_NAME_RANGE: Final = _TOMBSTONE_PREFIX, "gone!"
 """All tombstone names lie between these two, because "!" is the character after the space."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
-_KEPT_DAYS: Final = 60
+_TOMBSTONE_RETENTION_DAYS: Final = 60
 """A node that was away for longer does not simply rejoin its cluster."""
 
 
@@ -242,7 +242,7 @@ class Tombstones:
                 text = (
                     "DELETE FROM notes WHERE name >= ? AND name < ? AND CAST(value AS INTEGER) < ?"
                 )
-                self._file.write(text, [(*_TOMBSTONE_NAME_RANGE, day - _KEPT_DAYS)])
+                self._file.write(text, [(*_TOMBSTONE_NAME_RANGE, day - _TOMBSTONE_RETENTION_DAYS)])
                 self._texts.write("graves ", {"swept": str(day)})
 
     def paths(self) -> list[str]:
