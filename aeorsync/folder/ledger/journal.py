@@ -59,7 +59,7 @@ class TextCodec(Generic[T]):
     decode: Callable[[str], T]
 
 
-TEXT: Final[TextCodec[str]] = TextCodec(str, str)
+TEXT_CODEC: Final[TextCodec[str]] = TextCodec(str, str)
 NUMBER: Final[TextCodec[int]] = TextCodec(str, int)
 FLAG: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there else None, lambda _: True)
 """A boolean that is true if the record exists."""
@@ -291,11 +291,11 @@ class Journal:
 
     # The server
 
-    cursor = NamedRecord("cursor", TEXT)
+    cursor = NamedRecord("cursor", TEXT_CODEC)
     """The position up to which remote changes were read. None forces a full listing."""
-    cluster = NamedRecord("cluster", TEXT)
+    cluster = NamedRecord("cluster", TEXT_CODEC)
     """Name of the cluster that the folder is synced with (`observe.changes`)."""
-    policies = NamedRecord("policies", TEXT)
+    policies = NamedRecord("policies", TEXT_CODEC)
     """The server's policies at the cursor. Other policies may cause other conflicts."""
     server_in_doubt = NamedRecord("doubt", FLAG)
     """Whether the server may be a different one than before. This stays set while changes from
@@ -305,24 +305,24 @@ class Journal:
 
     # The folder
 
-    root = NamedRecord("root", TEXT)
+    root = NamedRecord("root", TEXT_CODEC)
     """Inode and file system of the folder (`disk.identity`)."""
-    folder_id = NamedRecord("folder id", TEXT)
+    folder_id = NamedRecord("folder id", TEXT_CODEC)
     """The id in the folder; ledgers from before the ids have only `root`."""
-    generation = NamedRecord("generation", TEXT)
+    generation = NamedRecord("generation", TEXT_CODEC)
     """Key, generation, and the next one while it is written (`local_checks.state_reset`)."""
-    tag = NamedRecord("tag", TEXT)
+    tag = NamedRecord("tag", TEXT_CODEC)
     """The tag in the names of this folder's temporary files."""
 
     # The rules that the last pass used
 
-    rules = NamedRecord("rules", TEXT)
+    rules = NamedRecord("rules", TEXT_CODEC)
     """Digest of the patterns in the options."""
     ignore_files = NamedRecord("ignore-files", as_json(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
-    deletion_flags = NamedRecord("deletions", TEXT)
+    deletion_flags = NamedRecord("deletions", TEXT_CODEC)
     """Which directions of deletions were synced (`local_checks.state_reset`)."""
-    delete_limit = NamedRecord("limit", TEXT)
+    delete_limit = NamedRecord("limit", TEXT_CODEC)
     """The `DeleteLimit` of the last pass. Raising it for a single run counts as a confirmation."""
     fresh_start = NamedRecord("fresh-start", NUMBER)
     """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in
@@ -367,7 +367,7 @@ class Journal:
             texts, "conflict", TextCodec("[{}]".format, lambda text: int(text[1:-1]))
         )
         """Paths with several versions, and how many of these are deletions."""
-        self.exclusions = PathRecords(texts, "place", TEXT)
+        self.exclusions = PathRecords(texts, "place", TEXT_CODEC)
         """Automatically excluded paths and their kinds (`local_checks.exclusions`)."""
         self.placeholders = PathRecords(texts, "elsewhere", FLAG)
         """Paths that have a placeholder, or whose parent has one (`local_checks.placeholders`)."""
