@@ -60,7 +60,7 @@ class TextCodec(Generic[T]):
 
 
 TEXT_CODEC: Final[TextCodec[str]] = TextCodec(str, str)
-NUMBER: Final[TextCodec[int]] = TextCodec(str, int)
+NUMBER_CODEC: Final[TextCodec[int]] = TextCodec(str, int)
 FLAG: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there else None, lambda _: True)
 """A boolean that is true if the record exists."""
 
@@ -324,7 +324,7 @@ class Journal:
     """Which directions of deletions were synced (`local_checks.state_reset`)."""
     delete_limit = NamedRecord("limit", TEXT_CODEC)
     """The `DeleteLimit` of the last pass. Raising it for a single run counts as a confirmation."""
-    fresh_start = NamedRecord("fresh-start", NUMBER)
+    fresh_start = NamedRecord("fresh-start", NUMBER_CODEC)
     """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in
     milliseconds since the Unix epoch after which a written file is not a stale copy."""
     knows_permissions = NamedRecord("permissions", FLAG)
@@ -334,11 +334,11 @@ class Journal:
 
     # For the user
 
-    last_full_pass_ms = NamedRecord("ended", NUMBER)
+    last_full_pass_ms = NamedRecord("ended", NUMBER_CODEC)
     """End of the last full pass, in milliseconds since the Unix epoch."""
     problems = NamedRecord("problems", as_json(list[tuple[str, str, str]]))
     """Path, reason and text of the last problems."""
-    waiting = NamedRecord("waiting", NUMBER)
+    waiting = NamedRecord("waiting", NUMBER_CODEC)
     """How many changes of the server still had to be applied after the last pass."""
     holds = NamedRecord("holds", as_json(list[Hold]))
     """A summary of `held` for each side."""
@@ -379,7 +379,7 @@ class Journal:
         """
         self.accepted_rules = PathRecords(texts, "accepted-rules", as_json(list[str]))
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
-        self.withheld = PathRecords(texts, "withheld", NUMBER)
+        self.withheld = PathRecords(texts, "withheld", NUMBER_CODEC)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
         self.stale_copies = PathRecords(texts, "stale", as_json(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
