@@ -61,7 +61,7 @@ class TextCodec(Generic[T]):
 
 TEXT_CODEC: Final[TextCodec[str]] = TextCodec(str, str)
 NUMBER_CODEC: Final[TextCodec[int]] = TextCodec(str, int)
-FLAG: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there else None, lambda _: True)
+FLAG_CODEC: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there else None, lambda _: True)
 """A boolean that is true if the record exists."""
 
 
@@ -297,10 +297,10 @@ class Journal:
     """Name of the cluster that the folder is synced with (`observe.changes`)."""
     policies = NamedRecord("policies", TEXT_CODEC)
     """The server's policies at the cursor. Other policies may cause other conflicts."""
-    server_in_doubt = NamedRecord("doubt", FLAG)
+    server_in_doubt = NamedRecord("doubt", FLAG_CODEC)
     """Whether the server may be a different one than before. This stays set while changes from
     such a server are pending (`observe.changes`), or until the user releases them."""
-    remote_root_gone = NamedRecord("remote-gone", FLAG)
+    remote_root_gone = NamedRecord("remote-gone", FLAG_CODEC)
     """Whether the synced path itself is gone from the server (`plan.deletion_limit`)."""
 
     # The folder
@@ -327,9 +327,9 @@ class Journal:
     fresh_start = NamedRecord("fresh-start", NUMBER_CODEC)
     """Set until a full pass has searched for `plan.stale_copies`. The value is 0, or the time in
     milliseconds since the Unix epoch after which a written file is not a stale copy."""
-    knows_permissions = NamedRecord("permissions", FLAG)
+    knows_permissions = NamedRecord("permissions", FLAG_CODEC)
     """Whether the listing has started that fills in permissions missing from older ledgers."""
-    knows_exclusions = NamedRecord("places", FLAG)
+    knows_exclusions = NamedRecord("places", FLAG_CODEC)
     """Whether `exclusions` includes those that an older release skipped without a record."""
 
     # For the user
@@ -342,9 +342,9 @@ class Journal:
     """How many changes of the server still had to be applied after the last pass."""
     holds = NamedRecord("holds", as_json(list[Hold]))
     """A summary of `held` for each side."""
-    has_new_releases = NamedRecord("released", FLAG)
+    has_new_releases = NamedRecord("released", FLAG_CODEC)
     """Whether the user has released deletions in `held` that no pass has processed."""
-    needs_rescan = NamedRecord("rescan", FLAG)
+    needs_rescan = NamedRecord("rescan", FLAG_CODEC)
     """Whether the user has released `withheld` paths that no watching client has processed."""
 
     def __init__(self, file: LedgerFile) -> None:
@@ -356,7 +356,7 @@ class Journal:
         """Commits without a response, by ID, with the states to record if they succeeded."""
         self.made = PathRecords(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
-        self.replacing = PathRecords(texts, "placing", FLAG)
+        self.replacing = PathRecords(texts, "placing", FLAG_CODEC)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
         self.held = PathRecords(texts, "held", _HELD)
         """Deletions that wait for the user; whether they are released (`plan.holds`)."""
@@ -369,7 +369,7 @@ class Journal:
         """Paths with several versions, and how many of these are deletions."""
         self.exclusions = PathRecords(texts, "place", TEXT_CODEC)
         """Automatically excluded paths and their kinds (`local_checks.exclusions`)."""
-        self.placeholders = PathRecords(texts, "elsewhere", FLAG)
+        self.placeholders = PathRecords(texts, "elsewhere", FLAG_CODEC)
         """Paths that have a placeholder, or whose parent has one (`local_checks.placeholders`)."""
         self.hidden = PathRecords(texts, "hidden", as_json(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
