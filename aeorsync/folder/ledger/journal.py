@@ -65,7 +65,7 @@ FLAG_CODEC: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there e
 """A boolean that is true if the record exists."""
 
 
-def as_json(shape: type[T]) -> TextCodec[T]:
+def json_codec(shape: type[T]) -> TextCodec[T]:
     """Return a codec that stores values as JSON."""
     return TextCodec(
         lambda value: msgspec.json.encode(value).decode(), msgspec.json.Decoder(shape).decode
@@ -318,7 +318,7 @@ class Journal:
 
     rules = NamedRecord("rules", TEXT_CODEC)
     """Digest of the patterns in the options."""
-    ignore_files = NamedRecord("ignore-files", as_json(dict[str, str]))
+    ignore_files = NamedRecord("ignore-files", json_codec(dict[str, str]))
     """Digests of all ignore files, by their folders, at the last comparison of everything."""
     deletion_flags = NamedRecord("deletions", TEXT_CODEC)
     """Which directions of deletions were synced (`local_checks.state_reset`)."""
@@ -336,11 +336,11 @@ class Journal:
 
     last_full_pass_ms = NamedRecord("ended", NUMBER_CODEC)
     """End of the last full pass, in milliseconds since the Unix epoch."""
-    problems = NamedRecord("problems", as_json(list[tuple[str, str, str]]))
+    problems = NamedRecord("problems", json_codec(list[tuple[str, str, str]]))
     """Path, reason and text of the last problems."""
     waiting = NamedRecord("waiting", NUMBER_CODEC)
     """How many changes of the server still had to be applied after the last pass."""
-    holds = NamedRecord("holds", as_json(list[Hold]))
+    holds = NamedRecord("holds", json_codec(list[Hold]))
     """A summary of `held` for each side."""
     has_new_releases = NamedRecord("released", FLAG_CODEC)
     """Whether the user has released deletions in `held` that no pass has processed."""
@@ -352,7 +352,7 @@ class Journal:
 
         # Operations that were started and may not have completed
 
-        self.unconfirmed_commits = PathRecords(texts, "sent", as_json(list[SentChange]))
+        self.unconfirmed_commits = PathRecords(texts, "sent", json_codec(list[SentChange]))
         """Commits without a response, by ID, with the states to record if they succeeded."""
         self.made = PathRecords(texts, "made", TextCodec(attrgetter("value"), ChangeKind))
         """What this folder changed on the server since the cursor (`observe.changes`)."""
@@ -371,16 +371,16 @@ class Journal:
         """Automatically excluded paths and their kinds (`local_checks.exclusions`)."""
         self.placeholders = PathRecords(texts, "elsewhere", FLAG_CODEC)
         """Paths that have a placeholder, or whose parent has one (`local_checks.placeholders`)."""
-        self.hidden = PathRecords(texts, "hidden", as_json(SyncedState))
+        self.hidden = PathRecords(texts, "hidden", json_codec(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
         self.forged = PathRecords(texts, "forged", _HELD)
         """Paths of a private folder that were changed without its key; whether they are released
         (`observe.forgeries`).
         """
-        self.accepted_rules = PathRecords(texts, "accepted-rules", as_json(list[str]))
+        self.accepted_rules = PathRecords(texts, "accepted-rules", json_codec(list[str]))
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
         self.withheld = PathRecords(texts, "withheld", NUMBER_CODEC)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
-        self.stale_copies = PathRecords(texts, "stale", as_json(tuple[str, str]))
+        self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
         self.tombstones = Tombstones(file, texts)
