@@ -281,7 +281,7 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
     is_restored: bool = False
 
 
-_HELD: Final[TextCodec[bool]] = TextCodec(
+_RELEASED_CODEC: Final[TextCodec[bool]] = TextCodec(
     lambda is_released: "released" if is_released else "", lambda text: text == "released"
 )
 
@@ -358,7 +358,7 @@ class Journal:
         """What this folder changed on the server since the cursor (`observe.changes`)."""
         self.replacing = PathRecords(texts, "placing", FLAG_CODEC)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
-        self.held = PathRecords(texts, "held", _HELD)
+        self.held = PathRecords(texts, "held", _RELEASED_CODEC)
         """Deletions that wait for the user; whether they are released (`plan.holds`)."""
 
         # Paths that need special handling
@@ -373,7 +373,7 @@ class Journal:
         """Paths that have a placeholder, or whose parent has one (`local_checks.placeholders`)."""
         self.hidden = PathRecords(texts, "hidden", json_codec(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
-        self.forged = PathRecords(texts, "forged", _HELD)
+        self.forged = PathRecords(texts, "forged", _RELEASED_CODEC)
         """Paths of a private folder that were changed without its key; whether they are released
         (`observe.forgeries`).
         """
