@@ -41,7 +41,7 @@ from aeorsync.folder.model.permissions import Permissions
 
 _CACHE_SIZE: Final = 4096
 """Number of directory IDs that are cached."""
-_ROWS: Final = (
+_SELECT_FINGERPRINTS: Final = (
     "SELECT name, kind, size, disk_mtime, ctime, inode, executable, racy"
     " FROM entries WHERE folder = ? AND name"
 )
@@ -208,13 +208,13 @@ class Ledger(LedgerFile):
     def rows(self, folder: str, first: str = "", last: str | None = None) -> list[Row]:
         """Return the fingerprints of a folder's entries between two names, both included."""
         if last is None:
-            return self.select(f"{_ROWS} >= ?", (self._directory_id(folder), first))
-        return self.select(f"{_ROWS} BETWEEN ? AND ?", (self._directory_id(folder), first, last))
+            return self.select(f"{_SELECT_FINGERPRINTS} >= ?", (self._directory_id(folder), first))
+        return self.select(f"{_SELECT_FINGERPRINTS} BETWEEN ? AND ?", (self._directory_id(folder), first, last))
 
     def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[Row]:
         """Return the fingerprints of some entries of a folder."""
         marks = ",".join("?" * len(names))
-        return self.select(f"{_ROWS} IN ({marks})", (self._directory_id(folder), *names))
+        return self.select(f"{_SELECT_FINGERPRINTS} IN ({marks})", (self._directory_id(folder), *names))
 
     # Conflict copies.
 
