@@ -45,7 +45,7 @@ _SELECT_FINGERPRINTS: Final = (
     "SELECT name, kind, size, disk_mtime, ctime, inode, executable, racy"
     " FROM entries WHERE folder = ? AND name"
 )
-_ENTRIES: Final = (
+_ENTRIES_WITH_PERMISSIONS: Final = (
     "entries.*, shared, local FROM entries LEFT JOIN permissions USING (folder, name)"
 )
 _ADD_PERMISSIONS: Final = "INSERT OR REPLACE INTO permissions VALUES (?,?,?,?)"
@@ -149,7 +149,7 @@ class Ledger(LedgerFile):
         """Return the synced state of a path, or None if it has none."""
         if not path:
             return SyncedState(FOLDER)
-        text = f"SELECT {_ENTRIES} WHERE folder = ? AND name = ?"
+        text = f"SELECT {_ENTRIES_WITH_PERMISSIONS} WHERE folder = ? AND name = ?"
         rows = self.select(text, self._row_key(path))
         return _to_synced_state(rows[0][1:]) if rows else None
 
@@ -167,13 +167,13 @@ class Ledger(LedgerFile):
     def synced_below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
         """Yield the synced states below a directory, each directory before its contents."""
         for number, path in self._subtree_directories(folder):
-            rows = self.select(f"SELECT {_ENTRIES} WHERE folder = ? ORDER BY name", (number,))
+            rows = self.select(f"SELECT {_ENTRIES_WITH_PERMISSIONS} WHERE folder = ? ORDER BY name", (number,))
             yield from [(local.join(path, row[1]), _to_synced_state(row[1:])) for row in rows]
 
     def find_by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
         """Return the synced files with this content hash, at most ``limit`` of them."""
         rows = self.select(
-            f"SELECT path, {_ENTRIES} JOIN folders ON id = folder"
+            f"SELECT path, {_ENTRIES_WITH_PERMISSIONS} JOIN folders ON id = folder"
             " WHERE kind = 2 AND content = ? LIMIT ?",
             (content, limit),
         )
