@@ -49,7 +49,7 @@ _ENTRIES_WITH_PERMISSIONS: Final = (
     "entries.*, shared, local FROM entries LEFT JOIN permissions USING (folder, name)"
 )
 _ADD_PERMISSIONS: Final = "INSERT OR REPLACE INTO permissions VALUES (?,?,?,?)"
-_COPIES: Final = "SELECT folders.path, copies.* FROM copies JOIN folders ON id = folder"
+_SELECT_COPIES: Final = "SELECT folders.path, copies.* FROM copies JOIN folders ON id = folder"
 _KINDS: Final = {int(kind): kind for kind in Kind}
 Row: TypeAlias = tuple[str, int, int, int, int, int, int, int]
 """A name, its fingerprint, and whether it is racy: what a scan compares."""
@@ -239,16 +239,16 @@ class Ledger(LedgerFile):
         with self.lock:
             self._clear_outdated_caches()
             if self._copies is None:
-                self._copies = _to_copies(self.select(_COPIES))
+                self._copies = _to_copies(self.select(_SELECT_COPIES))
             return dict(self._copies)
 
     def copies_in(self, folder: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies in one folder, by their paths."""
-        return _to_copies(self.select(f"{_COPIES} WHERE folder = ?", (self._directory_id(folder),)))
+        return _to_copies(self.select(f"{_SELECT_COPIES} WHERE folder = ?", (self._directory_id(folder),)))
 
     def copies_of(self, path: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies of one path, by their own paths."""
-        return _to_copies(self.select(f"{_COPIES} WHERE copies.path = ?", (path,)))
+        return _to_copies(self.select(f"{_SELECT_COPIES} WHERE copies.path = ?", (path,)))
 
     def conflicted_paths(self) -> set[str]:
         """Return the paths that are known to be in conflict."""
