@@ -51,7 +51,7 @@ _ENTRIES_WITH_PERMISSIONS: Final = (
 _ADD_PERMISSIONS: Final = "INSERT OR REPLACE INTO permissions VALUES (?,?,?,?)"
 _SELECT_COPIES: Final = "SELECT folders.path, copies.* FROM copies JOIN folders ON id = folder"
 _KINDS: Final = {int(kind): kind for kind in Kind}
-Row: TypeAlias = tuple[str, int, int, int, int, int, int, int]
+FingerprintRow: TypeAlias = tuple[str, int, int, int, int, int, int, int]
 """A name, its fingerprint, and whether it is racy: what a scan compares."""
 
 
@@ -205,13 +205,13 @@ class Ledger(LedgerFile):
         """Have the next scan compare every entry of a folder."""
         self._clear_digests([self._directory_id(folder)])
 
-    def rows(self, folder: str, first: str = "", last: str | None = None) -> list[Row]:
+    def rows(self, folder: str, first: str = "", last: str | None = None) -> list[FingerprintRow]:
         """Return the fingerprints of a folder's entries between two names, both included."""
         if last is None:
             return self.select(f"{_SELECT_FINGERPRINTS} >= ?", (self._directory_id(folder), first))
         return self.select(f"{_SELECT_FINGERPRINTS} BETWEEN ? AND ?", (self._directory_id(folder), first, last))
 
-    def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[Row]:
+    def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[FingerprintRow]:
         """Return the fingerprints of some entries of a folder."""
         marks = ",".join("?" * len(names))
         return self.select(f"{_SELECT_FINGERPRINTS} IN ({marks})", (self._directory_id(folder), *names))
