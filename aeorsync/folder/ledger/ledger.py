@@ -90,7 +90,7 @@ class Ledger(LedgerFile):
                 above, _, name = path.rpartition("/")
                 if above != parent or folder < 0:
                     parent, folder = above, self._directory_id(above, create=True)
-                rows.append((folder, name, *_columns(entry)))
+                rows.append((folder, name, *_to_columns(entry)))
                 if entry.permissions is not None and entry.permissions.local is not None:
                     bits.append((folder, name, entry.permissions.shared, entry.permissions.local))
             text = "INSERT OR REPLACE INTO entries VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
@@ -365,7 +365,7 @@ class Ledger(LedgerFile):
         )
 
 
-def _columns(entry: SyncedState) -> tuple[object, ...]:
+def _to_columns(entry: SyncedState) -> tuple[object, ...]:
     """Return the columns of a path, after folder and name."""
     kind, size, disk_mtime, ctime, inode, executable = entry.fingerprint
     # SQLite binds plain integers directly, but looks up an adapter for enums and booleans.
