@@ -25,7 +25,7 @@ _RANGE_SIZE: Final = 1 << 33
 """Size of each remote path's byte range. A lock's length encodes the 32-bit user ID."""
 _RANGE_COUNT: Final = 1 << 29
 _TRIES: Final = 10
-_PAUSE_S: Final = 0.05
+_RETRY_DELAY_S: Final = 0.05
 
 
 def try_lock_briefly(handle: int) -> None:
@@ -33,7 +33,7 @@ def try_lock_briefly(handle: int) -> None:
     for _ in range(_TRIES):
         with suppress(BlockingIOError):
             return fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        time.sleep(_PAUSE_S)
+        time.sleep(_RETRY_DELAY_S)
     return None
 
 
@@ -109,7 +109,7 @@ class FolderLock:
                 return None
             # Both locked at the same time. Back off randomly, so that one of them wins.
             self._lock(fcntl.F_UNLCK, _RANGE_SIZE)
-            time.sleep(randomness.fraction() * _PAUSE_S)
+            time.sleep(randomness.fraction() * _RETRY_DELAY_S)
             user = self._other_holder()
         return user
 
