@@ -24,13 +24,13 @@ _FLOCK: Final = struct.Struct("hhqqi4x")
 _RANGE_SIZE: Final = 1 << 33
 """Size of each remote path's byte range. A lock's length encodes the 32-bit user ID."""
 _RANGE_COUNT: Final = 1 << 29
-_TRIES: Final = 10
+_MAX_ATTEMPTS: Final = 10
 _RETRY_DELAY_S: Final = 0.05
 
 
 def try_lock_briefly(handle: int) -> None:
     """Lock an open file, unless another process holds it for more than a moment. Blocking."""
-    for _ in range(_TRIES):
+    for _ in range(_MAX_ATTEMPTS):
         with suppress(BlockingIOError):
             return fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         time.sleep(_RETRY_DELAY_S)
@@ -100,7 +100,7 @@ class FolderLock:
     def _acquire(self) -> int | None:
         """Take the lock; return the user who has it already, if there is one."""
         user = self._other_holder()
-        for _ in range(_TRIES):
+        for _ in range(_MAX_ATTEMPTS):
             if user is not None:
                 break
             self._lock(fcntl.F_RDLCK, os.geteuid() + 1)
