@@ -87,7 +87,7 @@ class FolderLock:
             if holder is not None:
                 self.release()
                 raise BusyError(
-                    f"{_name(holder)} this folder with the same path on the server already, "
+                    f"{_describe_holder(holder)} this folder with the same path on the server already, "
                     "possibly under another local name"
                 )
 
@@ -123,7 +123,7 @@ class FolderLock:
         return None if found[0] == fcntl.F_UNLCK else found[3] - 1
 
 
-def _name(user: int) -> str:
+def _describe_holder(user: int) -> str:
     """Return the start of a sentence that says which user is syncing the folder."""
     if user == os.geteuid():
         return "you are syncing"
