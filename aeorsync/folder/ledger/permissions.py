@@ -7,7 +7,7 @@ whenever any client replaces or deletes its entry: a row is either right or miss
 import sqlite3
 from typing import Final
 
-_TABLE: Final = """TABLE IF NOT EXISTS permissions (
+_TABLE_DEFINITION: Final = """TABLE IF NOT EXISTS permissions (
     folder INTEGER NOT NULL,
     name   TEXT NOT NULL,
     shared INTEGER NOT NULL,          -- closed bits on the server (core.modes)
@@ -16,7 +16,7 @@ _TABLE: Final = """TABLE IF NOT EXISTS permissions (
 ) WITHOUT ROWID"""
 _CREATE: Final = f"""
 BEGIN IMMEDIATE;
-CREATE {_TABLE};
+CREATE {_TABLE_DEFINITION};
 CREATE TRIGGER IF NOT EXISTS permissions_replaced AFTER INSERT ON entries BEGIN
     DELETE FROM permissions WHERE folder = NEW.folder AND name = NEW.name;
 END;
@@ -30,4 +30,4 @@ COMMIT;
 def add_table(db: sqlite3.Connection, *, read_only: bool) -> None:
     """Add the table to a ledger that lacks it, as a temporary table if ``read_only``."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'permissions'").fetchall():
-        db.executescript(f"CREATE TEMP {_TABLE}" if read_only else _CREATE)
+        db.executescript(f"CREATE TEMP {_TABLE_DEFINITION}" if read_only else _CREATE)
