@@ -14,7 +14,7 @@ _TABLE_DEFINITION: Final = """TABLE IF NOT EXISTS permissions (
     local  INTEGER NOT NULL,          -- closed bits on the disk
     PRIMARY KEY (folder, name)
 ) WITHOUT ROWID"""
-_CREATE: Final = f"""
+_CREATE_SCRIPT: Final = f"""
 BEGIN IMMEDIATE;
 CREATE {_TABLE_DEFINITION};
 CREATE TRIGGER IF NOT EXISTS permissions_replaced AFTER INSERT ON entries BEGIN
@@ -30,4 +30,4 @@ COMMIT;
 def add_table(db: sqlite3.Connection, *, read_only: bool) -> None:
     """Add the table to a ledger that lacks it, as a temporary table if ``read_only``."""
     if not db.execute("SELECT 1 FROM sqlite_master WHERE name = 'permissions'").fetchall():
-        db.executescript(f"CREATE TEMP {_TABLE_DEFINITION}" if read_only else _CREATE)
+        db.executescript(f"CREATE TEMP {_TABLE_DEFINITION}" if read_only else _CREATE_SCRIPT)
