@@ -13,7 +13,7 @@ from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import MAX_INITIAL_WRITER
 from aeorsync.core.private.slots import Kdf
-from aeorsync.folder.ledger.private_key import PrivateKey, state_code
+from aeorsync.folder.ledger.private_key import PrivateKey, compute_state_code
 from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.runtime.clock import SystemClock
@@ -60,7 +60,7 @@ class Diary:
 
     def state(self, home: Synced) -> str:
         """The code that ``sync status`` shows."""
-        return state_code(PrivateKey(self.root, self.key.secret, 0), home.ledger)
+        return compute_state_code(PrivateKey(self.root, self.key.secret, 0), home.ledger)
 
     def call(self, act):
         """Do something with the root key of the node."""

@@ -21,7 +21,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
-from aeorsync.folder.ledger.private_key import read_key, state_code
+from aeorsync.folder.ledger.private_key import read_key, compute_state_code
 from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
     DelayedPath,
@@ -98,7 +98,7 @@ def _state_code(place: FolderRecord) -> str:
     """Return the state code that all in-sync devices of a private folder share."""
     with suppress(AeorError):
         if (key := read_key(place.folder)) is not None and place.ledger.exists():
-            return state_code(key, place.ledger)
+            return compute_state_code(key, place.ledger)
     return ""
 
 

@@ -51,7 +51,7 @@ def write_key(record: Path, key: PrivateKey) -> None:
     durable.write_once(record / FILE, msgspec.json.encode(key), mode=0o600)
 
 
-def state_code(key: PrivateKey, ledger: Path) -> str:
+def compute_state_code(key: PrivateKey, ledger: Path) -> str:
     """Return a short keyed digest of the files that this device has synced.
 
     A new device has no history, so a node can present it with an old but consistent state of the
