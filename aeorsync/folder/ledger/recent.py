@@ -16,7 +16,7 @@ from aeorsync.folder.model.events import Side
 DAY_MS: Final = 86_400_000
 
 
-class Addition(NamedTuple):
+class RecentAddition(NamedTuple):
     """A file that was uploaded or downloaded to a new path."""
 
     side: str
@@ -44,11 +44,11 @@ class RecentChanges:
     def __init__(self, file: LedgerFile) -> None:
         self._file = file
 
-    def find_addition(self, path: str) -> Addition | None:
+    def find_addition(self, path: str) -> RecentAddition | None:
         """Return how a file was added; None if that is more than a day ago."""
         text = "SELECT side, added, born FROM recent_additions WHERE path = ?"
         rows = self._file.select(text, (path,))
-        return Addition(*rows[0]) if rows else None
+        return RecentAddition(*rows[0]) if rows else None
 
     def first_added_ms(self, path: str) -> int:
         """Return when a file first came into the folder, or 0 if that was over a day ago."""
