@@ -24,7 +24,7 @@ class RecentAddition(NamedTuple):
     born_ms: int
 
 
-class Deletion(NamedTuple):
+class RecentDeletion(NamedTuple):
     """A file that was deleted without a confirmation, when the folder had ``total`` files.
 
     A file ``is_young`` if it was born or last modified shortly before.
@@ -60,7 +60,7 @@ class RecentChanges:
         text = "SELECT path FROM recent_additions WHERE added >= ?"
         return [path for (path,) in self._file.select(text, (since_ms,))]
 
-    def deletions(self, side: Side, young_since_ms: int = 0) -> list[Deletion]:
+    def deletions(self, side: Side, young_since_ms: int = 0) -> list[RecentDeletion]:
         """Return the deletions on one side, without files whose content is in the folder again.
 
         Those of young files are returned only from ``young_since_ms`` on.
@@ -70,7 +70,7 @@ class RecentChanges:
             " WHERE side = ? AND (NOT young OR deleted >= ?) AND NOT EXISTS"
             " (SELECT 1 FROM entries WHERE kind = 2 AND entries.content = gone.content)"
         )
-        return [Deletion(*row) for row in self._file.select(text, (side.value, young_since_ms))]
+        return [RecentDeletion(*row) for row in self._file.select(text, (side.value, young_since_ms))]
 
     def record_additions(self, side: Side, paths: Iterable[str], now_ms: int) -> None:
         """Store new files; an earlier deletion at one of their paths no longer counts."""
@@ -83,7 +83,7 @@ class RecentChanges:
         text = "UPDATE recent_additions SET born = ?2 WHERE path = ?1"
         self._file.write(text, born_ms.items())
 
-    def record_deletions(self, side: Side, deletions: Iterable[Deletion]) -> None:
+    def record_deletions(self, side: Side, deletions: Iterable[RecentDeletion]) -> None:
         """Store deletions."""
         text = "INSERT OR REPLACE INTO recent_deletions VALUES (?,?,?,?,?,?,?)"
         self._file.write(text, ((*deletion, side.value) for deletion in deletions))

@@ -4,7 +4,7 @@ from bisect import bisect_left
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.folder.ledger.recent import Deletion
+from aeorsync.folder.ledger.recent import RecentDeletion
 from aeorsync.folder.model.options import (
     DeleteLimit,
 )
@@ -18,8 +18,8 @@ _DEFAULT_LIMIT: Final = DeleteLimit()
 class DeletionCount:
     """The unconfirmed deletions on one side: those that still count, and those of this pass."""
 
-    earlier: list[Deletion]
-    planned: list[Deletion]
+    earlier: list[RecentDeletion]
+    planned: list[RecentDeletion]
 
     def exceeded_since(self, limit: DeleteLimit, burst_ms: int) -> int | None:
         """Return the latest time since which too many of the then existing files were deleted.
@@ -46,7 +46,7 @@ class DeletionCount:
         return None
 
 
-def burst_since(deletions: list[Deletion], moment: int) -> list[Deletion]:
+def burst_since(deletions: list[RecentDeletion], moment: int) -> list[RecentDeletion]:
     """Return the deletions from the start of the burst that a moment is in."""
     for time in sorted({one.deleted_ms for one in deletions}, reverse=True):
         if 0 < moment - time < BURST_MS:

@@ -38,7 +38,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, ConflictError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import Hold
-from aeorsync.folder.ledger.recent import DAY_MS, Deletion
+from aeorsync.folder.ledger.recent import DAY_MS, RecentDeletion
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Noted, ProblemReason, Side
 from aeorsync.folder.model.options import (
@@ -96,9 +96,9 @@ class _Decision:
     total: int = 0
     held: set[str] = field(default_factory=set)
     confirmed: set[str] = field(default_factory=set)
-    counted: list[Deletion] = field(default_factory=list)
-    forgotten: list[Deletion] = field(default_factory=list)
-    burst: list[Deletion] = field(default_factory=list)
+    counted: list[RecentDeletion] = field(default_factory=list)
+    forgotten: list[RecentDeletion] = field(default_factory=list)
+    burst: list[RecentDeletion] = field(default_factory=list)
     births: dict[str, int] = field(default_factory=dict)
 
 
@@ -299,7 +299,7 @@ class DeletionGuard:
         return paths & self._seen_response.confirmed if is_trusting else set()
 
     def _is_reviewed(
-        self, decision: _Decision, count: DeletionCount, elsewhere: list[Deletion]
+        self, decision: _Decision, count: DeletionCount, elsewhere: list[RecentDeletion]
     ) -> bool:
         """Whether a person has seen a mass deletion, so that earlier deletions no longer count.
 
@@ -312,7 +312,7 @@ class DeletionGuard:
         both = DeletionCount(count.earlier, [*count.planned, *elsewhere])
         return bool(elsewhere) and both.exceeded_since(self._options.max_delete, 0) is not None
 
-    def _earlier_deletions(self, side: Side, deleted: Container[str]) -> list[Deletion]:
+    def _earlier_deletions(self, side: Side, deleted: Container[str]) -> list[RecentDeletion]:
         """Return the deletions of earlier passes that still count, except those planned again."""
         young_since_ms = self._now_ms - _YOUNG_COUNT_MS
         counting = self._ledger.recent.deletions(side, young_since_ms=young_since_ms)
@@ -320,16 +320,16 @@ class DeletionGuard:
 
     def _planned_deletions(
         self, paths: set[str], deleted: dict[str, bytes], total: int
-    ) -> list[Deletion]:
+    ) -> list[RecentDeletion]:
         """Return the records of some planned deletions."""
         return [self._make_deletion_record(path, deleted[path], total) for path in paths]
 
-    def _make_deletion_record(self, path: str, content: bytes, total: int) -> Deletion:
+    def _make_deletion_record(self, path: str, content: bytes, total: int) -> RecentDeletion:
         """Return the record of a planned deletion."""
         born_ms, synced = self._ledger.recent.first_added_ms(path), self._ledger.synced_state(path)
         modified_ms = 0 if synced is None else synced.mtime_ns // 1_000_000
         is_young = bool(born_ms) or abs(self._now_ms - modified_ms) < _YOUNG_MS
-        return Deletion(path, content, born_ms, self._now_ms, total, is_young)
+        return RecentDeletion(path, content, born_ms, self._now_ms, total, is_young)
 
     def _apply_limit(self, decision: _Decision, count: DeletionCount, *, was_held: bool) -> None:
         """Decide about the deletions that nobody has confirmed so far."""
