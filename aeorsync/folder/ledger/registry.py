@@ -38,7 +38,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.runtime.disk import durable
 
 MAX_LISTED: Final = 1000
-_NOTE: Final = "note.json"
+_STATUS_FILE: Final = "note.json"
 _MODE: Final = 0o700
 _MAX_ADDRESSES: Final = 20
 _FULL: Final = {errno.ENOSPC, errno.EDQUOT}
@@ -183,7 +183,7 @@ class FolderRecord:
     def read(self) -> StatusRecord | None:
         """Return the stored status, or None if it is missing or unreadable."""
         try:
-            return msgspec.json.decode((self.folder / _NOTE).read_bytes(), type=StatusRecord)
+            return msgspec.json.decode((self.folder / _STATUS_FILE).read_bytes(), type=StatusRecord)
         except msgspec.DecodeError:
             return None
         except OSError as error:
@@ -194,14 +194,14 @@ class FolderRecord:
     def write(self, status: StatusRecord) -> None:
         """Replace the stored status. On a full disk, its lists are cut to fit the old file."""
         try:
-            durable.write_once(self.folder / _NOTE, msgspec.json.encode(status))
+            durable.write_once(self.folder / _STATUS_FILE, msgspec.json.encode(status))
         except OSError as error:
             if error.errno not in _FULL or not self._overwrite(status):
                 raise
 
     def _overwrite(self, status: StatusRecord) -> bool:
         """Overwrite the status file in place. Return False if the status does not fit."""
-        with (self.folder / _NOTE).open("r+b", buffering=0) as file:
+        with (self.folder / _STATUS_FILE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
             listed = MAX_LISTED
             while len(data := _encode_truncated_status(status, listed)) > last.st_blocks * _BLOCK:
