@@ -39,7 +39,7 @@ from aeorsync.runtime.disk import durable
 
 MAX_LISTED: Final = 1000
 _STATUS_FILE: Final = "note.json"
-_MODE: Final = 0o700
+_DIRECTORY_MODE: Final = 0o700
 _MAX_ADDRESSES: Final = 20
 _FULL: Final = {errno.ENOSPC, errno.EDQUOT}
 _NO_DESCRIPTORS: Final = {errno.EMFILE, errno.ENFILE}
@@ -178,7 +178,7 @@ class FolderRecord:
 
     def make(self) -> None:
         """Create the directory, for its owner only."""
-        durable.make_folders(self.folder, mode=_MODE)
+        durable.make_folders(self.folder, mode=_DIRECTORY_MODE)
 
     def read(self) -> StatusRecord | None:
         """Return the stored status, or None if it is missing or unreadable."""
