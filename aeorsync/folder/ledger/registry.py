@@ -41,7 +41,7 @@ MAX_LISTED: Final = 1000
 _STATUS_FILE: Final = "note.json"
 _DIRECTORY_MODE: Final = 0o700
 _MAX_ADDRESSES: Final = 20
-_FULL: Final = {errno.ENOSPC, errno.EDQUOT}
+_DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT}
 _NO_DESCRIPTORS: Final = {errno.EMFILE, errno.ENFILE}
 _BLOCK: Final = 512
 """Bytes that `stat` counts as one block."""
@@ -196,7 +196,7 @@ class FolderRecord:
         try:
             durable.write_once(self.folder / _STATUS_FILE, msgspec.json.encode(status))
         except OSError as error:
-            if error.errno not in _FULL or not self._overwrite(status):
+            if error.errno not in _DISK_FULL_ERRNOS or not self._overwrite(status):
                 raise
 
     def _overwrite(self, status: StatusRecord) -> bool:
