@@ -42,7 +42,7 @@ _STATUS_FILE: Final = "note.json"
 _DIRECTORY_MODE: Final = 0o700
 _MAX_ADDRESSES: Final = 20
 _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT}
-_NO_DESCRIPTORS: Final = {errno.EMFILE, errno.ENFILE}
+_TOO_MANY_FILES_ERRNOS: Final = {errno.EMFILE, errno.ENFILE}
 _BLOCK: Final = 512
 """Bytes that `stat` counts as one block."""
 
@@ -187,7 +187,7 @@ class FolderRecord:
         except msgspec.DecodeError:
             return None
         except OSError as error:
-            if error.errno in _NO_DESCRIPTORS:  # the record must not pass for a missing one
+            if error.errno in _TOO_MANY_FILES_ERRNOS:  # the record must not pass for a missing one
                 raise
             return None
 
@@ -312,7 +312,7 @@ class FolderRegistry:
         try:
             records = [FolderRecord(folder) for folder in self._home.iterdir()]
         except OSError as error:
-            if error.errno in _NO_DESCRIPTORS:
+            if error.errno in _TOO_MANY_FILES_ERRNOS:
                 raise
             return []
         noted = [(record, status) for record in records if (status := record.read()) is not None]
