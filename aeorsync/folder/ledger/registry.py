@@ -43,7 +43,7 @@ _DIRECTORY_MODE: Final = 0o700
 _MAX_ADDRESSES: Final = 20
 _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT}
 _TOO_MANY_FILES_ERRNOS: Final = {errno.EMFILE, errno.ENFILE}
-_BLOCK: Final = 512
+_STAT_BLOCK_SIZE: Final = 512
 """Bytes that `stat` counts as one block."""
 
 
@@ -204,7 +204,7 @@ class FolderRecord:
         with (self.folder / _STATUS_FILE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
             listed = MAX_LISTED
-            while len(data := _encode_truncated_status(status, listed)) > last.st_blocks * _BLOCK:
+            while len(data := _encode_truncated_status(status, listed)) > last.st_blocks * _STAT_BLOCK_SIZE:
                 if not listed:
                     return False
                 listed //= 2
