@@ -55,7 +55,7 @@ from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.database import LedgerFile, LedgerLostError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, SyncedWith
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StoredOptions
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
@@ -286,7 +286,7 @@ class FolderRunner:
             outputs = [] if self._watcher is None else await bridge.run(_own_output, root)
             options = self._folder.options(self._folder.max_delete, dry_run=self._how.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
-            self._status.set(options=SyncedWith.from_options(options))
+            self._status.set(options=StoredOptions.from_options(options))
             path = self._folder.remote.path
             while True:
                 sync = FolderSync(

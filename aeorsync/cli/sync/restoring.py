@@ -36,7 +36,7 @@ from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord, SyncedWith
+from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord, StoredOptions
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model import local
@@ -129,7 +129,7 @@ class LocalFolder:
         self._outcome = Outcome()
         self.path = self.on_disk(where.path)
         self.url = note.url + quote(where.path)
-        options = note.options or SyncedWith()
+        options = note.options or StoredOptions()
         self.folder = SyncFolder(
             local=Path(note.local),
             remote=RemoteLocation(note.url, parse(note.path)),

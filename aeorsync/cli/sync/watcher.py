@@ -31,7 +31,7 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.errors import AeorError, BusyError, DeniedError
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.database import LedgerLostError
-from aeorsync.folder.ledger.registry import FolderRegistry, SyncedWith
+from aeorsync.folder.ledger.registry import FolderRegistry, StoredOptions
 from aeorsync.folder.model.events import Noted, Report
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import bridge
@@ -176,7 +176,7 @@ class Watcher:
         """Return whether the folder was synced again with this client's options. Blocking."""
         folder, pair = self._folder, KnownPair(self._folder)
         record = self._registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
-        options = SyncedWith.from_options(folder.options(folder.max_delete))
+        options = StoredOptions.from_options(folder.options(folder.max_delete))
         note = record.read()
         if note is None or (note.direction, note.options) != (folder.direction.value, options):
             return False

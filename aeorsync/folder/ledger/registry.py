@@ -76,7 +76,7 @@ class DelayedPath(msgspec.Struct, frozen=True):
     size: int = 0
 
 
-class SyncedWith(msgspec.Struct, frozen=True):
+class StoredOptions(msgspec.Struct, frozen=True):
     """The options that decide which files and deletions a sync covers; see `Options`."""
 
     include: tuple[str, ...] = ()
@@ -85,7 +85,7 @@ class SyncedWith(msgspec.Struct, frozen=True):
     delete_remote: bool = True
 
     @classmethod
-    def from_options(cls, options: Options) -> "SyncedWith":
+    def from_options(cls, options: Options) -> "StoredOptions":
         """Return the part of a sync's options that is recorded."""
         return cls(options.include, options.exclude, options.delete_local, options.delete_remote)
 
@@ -125,7 +125,7 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
     addresses: list[str] = []
     profile: str | None = None
     direction: str = "both"
-    options: SyncedWith | None = None
+    options: StoredOptions | None = None
     is_private: bool = False
     state: FolderState = FolderState.NEW
     reason: str = ""
