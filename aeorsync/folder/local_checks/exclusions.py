@@ -45,10 +45,10 @@ from aeorsync.runtime.command_lines import forget_command
 LINK: Final = "link"
 """The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and
 `OwnFileKind`."""
-_KEY_FILES: Final = frozenset(
+_KEY_FILE_KINDS: Final = frozenset(
     {OwnFileKind.IDENTITY.value, OwnFileKind.LOGIN.value, OwnFileKind.CACHE.value}
 )
-RECHECKED: Final = _KEY_FILES | {LINK, PRIVATE}
+RECHECKED: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _OLD_TEXT: Final = " is on another file system; sync that on its own"
@@ -107,7 +107,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
         if kind == PRIVATE:
             with root.open_directory(path) as folder:
                 return not is_private(folder.handle)
-        if kind in _KEY_FILES:
+        if kind in _KEY_FILE_KINDS:
             return _holds_no_key(root, path)
         return kind == LINK and root.fingerprint(path) == local.FOLDER
     except AeorError as error:
