@@ -48,7 +48,7 @@ LINK: Final = "link"
 _KEY_FILE_KINDS: Final = frozenset(
     {OwnFileKind.IDENTITY.value, OwnFileKind.LOGIN.value, OwnFileKind.CACHE.value}
 )
-RECHECKED: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
+RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _OLD_TEXT: Final = " is on another file system; sync that on its own"

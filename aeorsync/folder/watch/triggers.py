@@ -308,7 +308,7 @@ async def listen_to_folder(
 
 def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:
     """Whether a change is in an excluded path, and cannot end that exclusion."""
-    is_rechecked = excluded.get(path) in exclusions.RECHECKED
+    is_rechecked = excluded.get(path) in exclusions.RECHECKED_KINDS
     return not is_rechecked and not excluded.keys().isdisjoint(local.path_and_ancestors(path))
 
 
