@@ -50,7 +50,7 @@ _KEY_FILE_KINDS: Final = frozenset(
 )
 RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
-_PRIVATE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
+_PRIVATE_MESSAGE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
 _OLD_TEXT: Final = " is on another file system; sync that on its own"
 _REMOTE_KEYS_MESSAGE: Final = (
     "on the server belongs to aeorsync itself ({}) and contains keys, so it is not "
@@ -236,7 +236,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
             problems.append(
                 _problem(
-                    path, ProblemReason.LOCAL_CHANGE, _PRIVATE.format(local.printable(unmark))
+                    path, ProblemReason.LOCAL_CHANGE, _PRIVATE_MESSAGE.format(local.printable(unmark))
                 )
             )
         elif kind == DISK:
