@@ -51,7 +51,7 @@ _KEY_FILE_KINDS: Final = frozenset(
 RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
 _PRIVATE_MESSAGE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
-_OLD_TEXT: Final = " is on another file system; sync that on its own"
+_LEGACY_MOUNT_MESSAGE: Final = " is on another file system; sync that on its own"
 _REMOTE_KEYS_MESSAGE: Final = (
     "on the server belongs to aeorsync itself ({}) and contains keys, so it is not "
     "downloaded; delete it on the server, or move it out of this path"
@@ -88,7 +88,7 @@ def refresh(
     if not journal.knows_exclusions:
         # File systems that an older release reported may be unmounted by now.
         problems = journal.problems or []
-        found |= {path: DISK for path, _, text in problems if text == path + _OLD_TEXT}
+        found |= {path: DISK for path, _, text in problems if text == path + _LEGACY_MOUNT_MESSAGE}
     record(ledger, {path: kind for path, kind in found.items() if path not in known})
     journal.knows_exclusions = True
     ended = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
