@@ -61,7 +61,7 @@ _OUTSIDE_LINK_MESSAGE: Final = (
     "stays here, and the other machines keep their files. Sync the link's target separately, "
     "or replace the link with a folder"
 )
-_MOUNTED: Final = (
+_MOUNTED_MESSAGE: Final = (
     "is on another file system, or mounted there; sync that on its own. Nothing there is read,"
     " written or deleted from here"
 )
@@ -242,7 +242,7 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
         elif kind == DISK:
             is_there = path in mounted or root.is_on_other_device(path)
             forget = forget_command(root.path)
-            text = _MOUNTED if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
+            text = _MOUNTED_MESSAGE if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
             problems.append(_problem(path, ProblemReason.SPECIAL, text))
         elif root.fingerprint(path) is not None:
             problems.append(_own_data_problem(path, kind))
