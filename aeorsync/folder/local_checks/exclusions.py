@@ -70,7 +70,7 @@ _UNMOUNTED_MESSAGE: Final = (
     "there. To sync it as a plain folder from now on: {}, then sync again; nothing is lost"
 )
 _MARKER_HASH: Final = content_hash(MARKER_CONTENT)
-_NOW_PRIVATE: Final = (
+_REMOTE_PRIVATE_MESSAGE: Final = (
     "the server has a private folder of this name, so nothing in this directory is uploaded. Move"
     " it out of the synced folder, then copy its files into the private folder. Do not just rename"
     " it: it would be uploaded unencrypted"
@@ -317,4 +317,4 @@ def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
     ]
     plan.problems = [problem for problem in plan.problems if problem.path not in blocked]
     for path in sorted(blocked):
-        context.report_problem(path, ProblemReason.CLASH, _NOW_PRIVATE)
+        context.report_problem(path, ProblemReason.CLASH, _REMOTE_PRIVATE_MESSAGE)
