@@ -267,7 +267,7 @@ def _problem(path: str, reason: ProblemReason, text: str) -> Problem:
     return Problem(shown, reason, f"{shown} {text}")
 
 
-async def require_not_converted(context: PassContext) -> None:
+async def require_not_made_private(context: PassContext) -> None:
     """Stop an unencrypted sync whose path is gone because a parent folder became private.
 
     The server would reject the files, but only after receiving their names and contents.

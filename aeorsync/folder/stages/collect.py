@@ -86,7 +86,7 @@ class ChangeCollector:
         await bridge.run(self._prepare)
         scanned, report = await self._collect_changes()
         if self._pair.private is None:
-            await exclusions.require_not_converted(self._context)
+            await exclusions.require_not_made_private(self._context)
         if await bridge.run(self._selection_changed, scanned, report) or await bridge.run(
             restoring.forget_missing, self._ledger, self._options.restore, scanned.changes.values()
         ):
