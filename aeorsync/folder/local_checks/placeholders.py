@@ -28,7 +28,7 @@ from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.scan import program_files
 
 
-class Placeholders:
+class PlaceholderDetector:
     """Finds the current placeholders in a folder. Create one for each scan. Blocking."""
 
     def __init__(self, root: SafeRoot) -> None:
@@ -102,7 +102,7 @@ def filter_local_changes(
     """
     recorded = ledger.journal.placeholders.all().keys()
     with_placeholder, lost = set[str](), set[str]()
-    placeholders = Placeholders(root)
+    placeholders = PlaceholderDetector(root)
     for path, change in list(local_changes.items()):
         now = change.fingerprint
         if now is not None:

@@ -118,7 +118,7 @@ class _PlanBuilder:
         """Plan the changed conflict copies and remote changes. Return the skipped paths."""
         context, report = self._context, self._changes.remote
         selection = Selection(self._pair.root, self._changes.rules)
-        placeholder_files = placeholders.Placeholders(self._pair.root)
+        placeholder_files = placeholders.PlaceholderDetector(self._pair.root)
         is_first_sync = self._ledger.is_empty()
         blocked = status.late | status.hidden
         pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
