@@ -22,7 +22,7 @@ from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.redact import printable
 
-_OPEN: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_OPEN_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
 
 class PrivateFolderError(OtherFolderError):
@@ -94,7 +94,7 @@ class PrivateFolders:
         if not self._recorded:
             return False
         if isinstance(directory, Path):
-            with suppress(OSError), FileDescriptor(os.open(directory, _OPEN)) as handle:
+            with suppress(OSError), FileDescriptor(os.open(directory, _OPEN_DIRECTORY_FLAGS)) as handle:
                 return self._is_recorded(handle)
             return False
         folder_id = identity.read_folder_id(directory)
