@@ -65,7 +65,7 @@ class PrivateFolders:
         found = dict(self._listed)
         for key in self._state.glob(f"folders/*/{private_key.FILE}") if self._state else ():
             known = self._recorded.get(key.parent)
-            if one := known if known and known.folder_id else _read(FolderRecord(key.parent)):
+            if one := known if known and known.folder_id else _read_recorded_folder(FolderRecord(key.parent)):
                 found[key.parent] = one
         self._recorded = found
 
@@ -104,7 +104,7 @@ class PrivateFolders:
         )
 
 
-def _read(record: FolderRecord) -> _RecordedPrivateFolder | None:
+def _read_recorded_folder(record: FolderRecord) -> _RecordedPrivateFolder | None:
     status = record.read()
     if status is None:
         return None
