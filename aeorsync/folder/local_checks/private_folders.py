@@ -99,7 +99,7 @@ class PrivateFolders:
             return False
         folder_id = identity.read_folder_id(directory)
         return any(
-            one.folder_id == folder_id if one.folder_id else _is_at(directory, one.local)
+            one.folder_id == folder_id if one.folder_id else _is_same_directory(directory, one.local)
             for one in self._recorded.values()
         )
 
@@ -115,7 +115,7 @@ def _read_recorded_folder(record: FolderRecord) -> _RecordedPrivateFolder | None
     return _RecordedPrivateFolder(Path(status.local), folder_id or "")
 
 
-def _is_at(directory: int, path: Path) -> bool:
+def _is_same_directory(directory: int, path: Path) -> bool:
     with suppress(OSError):
         return os.path.samestat(os.fstat(directory), path.stat())
     return False
