@@ -220,7 +220,7 @@ def test_a_disk_syncs_on_two_computers_when_one_mounts_it_over_nfs(
         versions(b, f"after {number}")
         with (
             patch.object(mounts, "kind", lambda _: "nfs4"),
-            patch.object(state_reset, "_ATTRIBUTE", "user.unseen."),
+            patch.object(state_reset, "_GENERATION_ATTRIBUTE_PREFIX", "user.unseen."),
         ):
             at_work.sync()
         assert [text for name, text in a.texts.items() if name[0] != "."] == [f"after {number}"]

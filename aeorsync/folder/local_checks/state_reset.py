@@ -55,7 +55,7 @@ from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.disk import rename
 
-_ATTRIBUTE: Final = "user.aeorsync.generation."
+_GENERATION_ATTRIBUTE_PREFIX: Final = "user.aeorsync.generation."
 _FILE: Final = f"{temp_names.PREFIX}generation-"
 _MAX_GENERATION_BYTES: Final = 64
 
@@ -332,7 +332,7 @@ def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge
         return RelativeAge.SAME  # nothing was synced since generations exist
     with root.open_directory() as top:
         found = _read_generation(top.handle, key)
-        attribute = identity.read_attribute(top.handle, _ATTRIBUTE + key)
+        attribute = identity.read_attribute(top.handle, _GENERATION_ATTRIBUTE_PREFIX + key)
     if found in known:
         return RelativeAge.SAME
     # A client that sees the disk as a network share has counted separately.
@@ -364,7 +364,7 @@ def _read_generation(folder: int, key: str) -> str:
     One machine may access a Linux disk directly while another sees it as a share without extended
     attributes. If the generation file exists, it therefore applies to both.
     """
-    return _read_file(folder, key) or identity.read_attribute(folder, _ATTRIBUTE + key)
+    return _read_file(folder, key) or identity.read_attribute(folder, _GENERATION_ATTRIBUTE_PREFIX + key)
 
 
 def _read_file(folder: int, key: str) -> str:
@@ -375,7 +375,7 @@ def _write_generation(top: Directory, key: str, generation: str) -> bool:
     """Store the generation like `identity` stores the ID. Return False if that fails."""
     with suppress(OSError):
         has_file = bool(_read_file(top.handle, key))
-        if has_file or not identity.write_attribute(top, _ATTRIBUTE + key, generation):
+        if has_file or not identity.write_attribute(top, _GENERATION_ATTRIBUTE_PREFIX + key, generation):
             identity.write_file(top, _FILE + key, generation, rename.replace)
         top.sync()
     return _read_generation(top.handle, key) == generation
