@@ -56,7 +56,7 @@ from aeorsync.runtime import bridge, randomness
 from aeorsync.runtime.disk import rename
 
 _GENERATION_ATTRIBUTE_PREFIX: Final = "user.aeorsync.generation."
-_FILE: Final = f"{temp_names.PREFIX}generation-"
+_GENERATION_FILE_PREFIX: Final = f"{temp_names.PREFIX}generation-"
 _MAX_GENERATION_BYTES: Final = 64
 
 
@@ -368,7 +368,7 @@ def _read_generation(folder: int, key: str) -> str:
 
 
 def _read_file(folder: int, key: str) -> str:
-    return identity.read_file(folder, _FILE + key, _MAX_GENERATION_BYTES).strip()
+    return identity.read_file(folder, _GENERATION_FILE_PREFIX + key, _MAX_GENERATION_BYTES).strip()
 
 
 def _write_generation(top: Directory, key: str, generation: str) -> bool:
@@ -376,6 +376,6 @@ def _write_generation(top: Directory, key: str, generation: str) -> bool:
     with suppress(OSError):
         has_file = bool(_read_file(top.handle, key))
         if has_file or not identity.write_attribute(top, _GENERATION_ATTRIBUTE_PREFIX + key, generation):
-            identity.write_file(top, _FILE + key, generation, rename.replace)
+            identity.write_file(top, _GENERATION_FILE_PREFIX + key, generation, rename.replace)
         top.sync()
     return _read_generation(top.handle, key) == generation
