@@ -209,7 +209,7 @@ async def adopt_outdated_files(
     original_paths = {path: path for path in files}
     for path in copies & files.keys():
         original_paths[path] = local.join(local.parent(path), original_of(local.name(path)))
-    contents, matching = await bridge.run(_compare, context, files, original_paths, remote_states)
+    contents, matching = await bridge.run(_compare_with_remote, context, files, original_paths, remote_states)
     differing = {path: contents[path] for path in contents.keys() - matching}
     older = (matching & copies) | await _find_in_history(context, differing, original_paths)
     for path, one in contents.items():
@@ -275,7 +275,7 @@ def read_contents(context: PassContext, files: Mapping[str, LocalChange]) -> dic
     return contents | read_files(context.root, unread, keep_data=False).contents
 
 
-def _compare(
+def _compare_with_remote(
     context: PassContext,
     files: Mapping[str, LocalChange],
     original_paths: Mapping[str, str],
