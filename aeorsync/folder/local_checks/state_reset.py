@@ -336,7 +336,7 @@ def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge
     if found in known:
         return RelativeAge.SAME
     # A client that sees the disk as a network share has counted separately.
-    is_later = attribute in known or _count(found) > _count(known[-1])
+    is_later = attribute in known or _generation_number(found) > _generation_number(known[-1])
     return RelativeAge.LEDGER_OLDER if is_later else RelativeAge.FOLDER_OLDER
 
 
@@ -345,7 +345,7 @@ def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
     name, *known = (ledger.journal.generation or "").split(" ")
     last = known[-1] if name == key else ""
     with root.open_directory() as top:
-        count = max(_count(last), _count(_read_generation(top.handle, key))) + 1
+        count = max(_generation_number(last), _generation_number(_read_generation(top.handle, key))) + 1
         following = f"{count}-{randomness.token_hex(4)}"
         # After a crash between the two writes, both generations are accepted.
         ledger.journal.generation = f"{key} {last} {following}" if last else None
@@ -353,7 +353,7 @@ def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
     ledger.journal.generation = f"{key} {following}" if is_written else None
 
 
-def _count(generation: str) -> int:
+def _generation_number(generation: str) -> int:
     number = generation.partition("-")[0]
     return int(number) if number.isdecimal() else 0
 
