@@ -364,17 +364,17 @@ def _read_generation(folder: int, key: str) -> str:
     One machine may access a Linux disk directly while another sees it as a share without extended
     attributes. If the generation file exists, it therefore applies to both.
     """
-    return _read_file(folder, key) or identity.read_attribute(folder, _GENERATION_ATTRIBUTE_PREFIX + key)
+    return _read_generation_file(folder, key) or identity.read_attribute(folder, _GENERATION_ATTRIBUTE_PREFIX + key)
 
 
-def _read_file(folder: int, key: str) -> str:
+def _read_generation_file(folder: int, key: str) -> str:
     return identity.read_file(folder, _GENERATION_FILE_PREFIX + key, _MAX_GENERATION_BYTES).strip()
 
 
 def _write_generation(top: Directory, key: str, generation: str) -> bool:
     """Store the generation like `identity` stores the ID. Return False if that fails."""
     with suppress(OSError):
-        has_file = bool(_read_file(top.handle, key))
+        has_file = bool(_read_generation_file(top.handle, key))
         if has_file or not identity.write_attribute(top, _GENERATION_ATTRIBUTE_PREFIX + key, generation):
             identity.write_file(top, _GENERATION_FILE_PREFIX + key, generation, rename.replace)
         top.sync()
