@@ -23,7 +23,7 @@ from aeorsync.errors import AeorError, StaleError
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, Fingerprint
+from aeorsync.folder.model.local import CHUNK_REFERENCE, ChunkRange, Content, Fingerprint
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
 from aeorsync.wire.framing import Chunk
@@ -274,7 +274,7 @@ def read_content(
     if len(data) <= min(hint, MIN_CHUNK):
         return content_from_bytes(data, chunking)
     chunker = FileChunker(handle, chunking, max_bytes)
-    cut = [REFERENCE.pack(name, size) for name, size, _ in chunker.chunks()]
+    cut = [CHUNK_REFERENCE.pack(name, size) for name, size, _ in chunker.chunks()]
     return Content(chunker.hash, chunker.size, b"".join(cut))
 
 
@@ -328,12 +328,12 @@ def split_into_chunks(data: bytes, chunking: Chunking) -> tuple[Content, list[Ha
     size = len(data)
     if 0 < size <= MIN_CHUNK:
         cut = _make_chunk(data, chunking)
-        return Content(content_hash(data), size, REFERENCE.pack(cut[0], size)), [cut]
+        return Content(content_hash(data), size, CHUNK_REFERENCE.pack(cut[0], size)), [cut]
     chunker = Chunker(chunking)
     hashed_chunks = [_make_chunk(view, chunking) for view in chunker.feed(data)]
     if rest := chunker.finish():
         hashed_chunks.append(_make_chunk(rest, chunking))
-    packed = b"".join([REFERENCE.pack(name, length) for name, length, _ in hashed_chunks])
+    packed = b"".join([CHUNK_REFERENCE.pack(name, length) for name, length, _ in hashed_chunks])
     return Content(content_hash(data), size, packed), hashed_chunks
 
 

@@ -24,7 +24,7 @@ from aeorsync.core.reconcile import State
 from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.folder.model.permissions import Permissions
 
-REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
+CHUNK_REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
 """One entry of a packed chunk list: chunk id, size in bytes."""
 
 TIMESTAMP_RESOLUTION_NS: Final = 20_000_000
@@ -123,7 +123,7 @@ class Content(NamedTuple):
 
     Attributes:
         hash: Hash of the whole file (`core.hashing.content_hash`).
-        chunks: Its chunks in file order, packed; see `REFERENCE`.
+        chunks: Its chunks in file order, packed; see `CHUNK_REFERENCE`.
     """
 
     hash: bytes
@@ -141,18 +141,18 @@ class ChunkRange(NamedTuple):
 
 def pack(references: Iterable[tuple[bytes, int]]) -> bytes:
     """Pack a list of chunk ids and sizes as the ledger stores it."""
-    return b"".join(starmap(REFERENCE.pack, references))
+    return b"".join(starmap(CHUNK_REFERENCE.pack, references))
 
 
 def chunk_ids(chunks: bytes) -> list[bytes]:
     """Return the ids of the chunks of a packed list, in file order."""
-    return [name for name, _ in REFERENCE.iter_unpack(chunks)]
+    return [name for name, _ in CHUNK_REFERENCE.iter_unpack(chunks)]
 
 
 def chunk_ranges(chunks: bytes) -> Iterator[ChunkRange]:
     """Yield the chunks of a packed list, in file order."""
     start = 0
-    for name, size in REFERENCE.iter_unpack(chunks):
+    for name, size in CHUNK_REFERENCE.iter_unpack(chunks):
         yield ChunkRange(name, start, size)
         start += size
 

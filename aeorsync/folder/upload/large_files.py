@@ -47,7 +47,7 @@ from aeorsync.folder.disk.file_content import (
 )
 from aeorsync.folder.disk.root import DiskError, translate_disk_errors
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import REFERENCE, ChunkRange, Content, SyncedState, chunk_ranges
+from aeorsync.folder.model.local import CHUNK_REFERENCE, ChunkRange, Content, SyncedState, chunk_ranges
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
@@ -250,7 +250,7 @@ class NewUpload(LargeUpload):
                     "it changed while it was being uploaded; it will be checked again"
                 )
             for chunk, size, view in self._chunks:
-                self._cut.append(REFERENCE.pack(chunk, size))
+                self._cut.append(CHUNK_REFERENCE.pack(chunk, size))
                 self._read += size
                 if chunk not in self._seen_ids:
                     self._seen_ids.add(chunk)

@@ -13,7 +13,7 @@ from aeorsync.core.chunks.delta_bases import find_replaced
 from aeorsync.core.chunks.signature import encode_delta
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.model.local import REFERENCE, chunk_ids
+from aeorsync.folder.model.local import CHUNK_REFERENCE, chunk_ids
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import bridge
 from aeorsync.wire.deltas import MAX_DESCRIBED, Bases, Delta
@@ -80,8 +80,8 @@ def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> Bases:
     found: dict[bytes, tuple[bytes, ...]] = {}
     for upload in uploads if wanted else ():
         if upload.content is not None and upload.synced is not None:
-            old = list(REFERENCE.iter_unpack(upload.synced.chunks))
-            new = list(REFERENCE.iter_unpack(upload.content.chunks))
+            old = list(CHUNK_REFERENCE.iter_unpack(upload.synced.chunks))
+            new = list(CHUNK_REFERENCE.iter_unpack(upload.content.chunks))
             found.update(find_replaced(old, new, wanted))
     return found
 
