@@ -29,7 +29,7 @@ CHUNK_REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
 
 TIMESTAMP_RESOLUTION_NS: Final = 20_000_000
 """The coarsest timestamp resolution of file systems that do not count whole seconds."""
-_COARSE_NS: Final = 2_100_000_000
+_COARSE_RESOLUTION_NS: Final = 2_100_000_000
 _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
 _LARGEST: Final = (1 << 63) - 1
@@ -109,7 +109,7 @@ def is_recent_timestamp(time_ns: int, since_ns: int) -> bool:
     A timestamp a day or more in the future does not count. In that case the clock was set back,
     and new changes get different timestamps.
     """
-    resolution = TIMESTAMP_RESOLUTION_NS if time_ns % _SECOND_NS else _COARSE_NS
+    resolution = TIMESTAMP_RESOLUTION_NS if time_ns % _SECOND_NS else _COARSE_RESOLUTION_NS
     return since_ns - resolution < time_ns < since_ns + _DAY_NS
 
 
