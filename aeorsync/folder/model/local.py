@@ -32,7 +32,7 @@ TIMESTAMP_RESOLUTION_NS: Final = 20_000_000
 _COARSE_RESOLUTION_NS: Final = 2_100_000_000
 _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
-_LARGEST: Final = (1 << 63) - 1
+_MAX_INT64: Final = (1 << 63) - 1
 _TYPE: Final = 0o170000
 _KINDS: Final = {
     stat.S_IFREG: Kind.FILE,
@@ -82,9 +82,9 @@ class Fingerprint(NamedTuple):
             return FOLDER
         # Clamp times to the range that the server and the ledger can store.
         mtime_ns = clamp_mtime(mtime_ns)
-        ctime_ns = min(_LARGEST, ctime_ns)
+        ctime_ns = min(_MAX_INT64, ctime_ns)
         executable = kind is Kind.FILE and mode & stat.S_IXUSR != 0
-        return cls(kind, size, mtime_ns, ctime_ns, inode & _LARGEST, executable)
+        return cls(kind, size, mtime_ns, ctime_ns, inode & _MAX_INT64, executable)
 
     def equals_ignoring_ctime(self, other: "Fingerprint") -> bool:
         """Whether both are equal except for the ctime, which the client's own renames change."""
@@ -92,7 +92,7 @@ class Fingerprint(NamedTuple):
 
     def with_inode(self, inode: int) -> "Fingerprint":
         """Return the fingerprint with the inode that a rename gave the entry; 0 for no new one."""
-        return self._replace(inode=inode & _LARGEST) if inode and self.inode else self
+        return self._replace(inode=inode & _MAX_INT64) if inode and self.inode else self
 
     def is_racy(self, now_ns: int) -> bool:
         """Whether a change at ``now_ns`` or later might leave the fingerprint as it is.
@@ -282,7 +282,7 @@ class LocalChange(msgspec.Struct, frozen=True):
 
 def inode(stat_result: os.stat_result) -> int:
     """Return the inode number as the ledger can hold it."""
-    return stat_result.st_ino & _LARGEST
+    return stat_result.st_ino & _MAX_INT64
 
 
 def printable(path: str) -> str:
