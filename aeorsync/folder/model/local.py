@@ -33,7 +33,7 @@ _COARSE_RESOLUTION_NS: Final = 2_100_000_000
 _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
 _MAX_INT64: Final = (1 << 63) - 1
-_TYPE: Final = 0o170000
+_FILE_TYPE_MASK: Final = 0o170000
 _KINDS: Final = {
     stat.S_IFREG: Kind.FILE,
     stat.S_IFDIR: Kind.DIRECTORY,
@@ -75,7 +75,7 @@ class Fingerprint(NamedTuple):
         cls, mode: int, size: int, mtime_ns: int, ctime_ns: int, inode: int
     ) -> "Fingerprint | None":
         """Return the fingerprint for the fields of a `stat`; None for a pipe, socket or device."""
-        kind = _KINDS.get(mode & _TYPE)
+        kind = _KINDS.get(mode & _FILE_TYPE_MASK)
         if kind is None:
             return None
         if kind is Kind.DIRECTORY:
