@@ -13,7 +13,7 @@ from itertools import count
 
 from aeorsync.core.reconcile import FOLDER, Policy, State
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.local import FOLDER as FOLDER_LOOK
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT as FOLDER_LOOK
 from aeorsync.folder.model.local import Content, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload

@@ -285,7 +285,7 @@ class Directory:
             os.mkdir(name, restrict_mode(0o777, closed), dir_fd=self.handle)
         except FileExistsError:
             self.require_exact_name(name)
-            if self.fingerprint(name) != local.FOLDER:
+            if self.fingerprint(name) != local.FOLDER_FINGERPRINT:
                 self._raise_changed(name)
         except FileNotFoundError:
             # Some file systems report an invalid name this way.

@@ -304,7 +304,7 @@ class SafeRoot:
     def fingerprint(self, path: str) -> local.Fingerprint | None:
         """Return the fingerprint of an entry, or None if it is missing or a special file."""
         with suppress(ParentGoneError), self.open_directory(local.parent(path)) as folder:
-            return folder.fingerprint(local.name(path)) if path else local.FOLDER
+            return folder.fingerprint(local.name(path)) if path else local.FOLDER_FINGERPRINT
         return None
 
 

@@ -213,7 +213,7 @@ class LocalWriter:
             folder.make_folder(name, download.remote.closed)
             return {
                 download.path: SyncedState(
-                    local.FOLDER, permissions=download.remote.synced_permissions(download.synced)
+                    local.FOLDER_FINGERPRINT, permissions=download.remote.synced_permissions(download.synced)
                 )
             }
 

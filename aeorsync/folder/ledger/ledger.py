@@ -36,7 +36,7 @@ from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal
 from aeorsync.folder.ledger.recent import RecentChanges
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, ConflictCopy, Fingerprint, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 
 _CACHE_SIZE: Final = 4096
@@ -148,7 +148,7 @@ class Ledger(LedgerFile):
     def synced_state(self, path: str) -> SyncedState | None:
         """Return the synced state of a path, or None if it has none."""
         if not path:
-            return SyncedState(FOLDER)
+            return SyncedState(FOLDER_FINGERPRINT)
         text = f"SELECT {_ENTRIES_WITH_PERMISSIONS} WHERE folder = ? AND name = ?"
         rows = self.select(text, self._row_key(path))
         return _to_synced_state(rows[0][1:]) if rows else None

@@ -109,7 +109,7 @@ def _has_ended(root: SafeRoot, path: str, kind: str, is_private: Callable[[int],
                 return not is_private(folder.handle)
         if kind in _KEY_FILE_KINDS:
             return _holds_no_key(root, path)
-        return kind == LINK and root.fingerprint(path) == local.FOLDER
+        return kind == LINK and root.fingerprint(path) == local.FOLDER_FINGERPRINT
     except AeorError as error:
         return isinstance(error, ParentGoneError)
 
@@ -118,7 +118,7 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     size = root.file_size(path)
     with root.open_parent(path) as (folder, name):
         if size is None:
-            return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER
+            return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER_FINGERPRINT
         data = folder.read_first_bytes(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False

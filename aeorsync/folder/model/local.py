@@ -79,7 +79,7 @@ class Fingerprint(NamedTuple):
         if kind is None:
             return None
         if kind is Kind.DIRECTORY:
-            return FOLDER
+            return FOLDER_FINGERPRINT
         # Clamp times to the range that the server and the ledger can store.
         mtime_ns = clamp_mtime(mtime_ns)
         ctime_ns = min(_MAX_INT64, ctime_ns)
@@ -113,7 +113,7 @@ def is_recent_timestamp(time_ns: int, since_ns: int) -> bool:
     return since_ns - resolution < time_ns < since_ns + _DAY_NS
 
 
-FOLDER: Final = Fingerprint(Kind.DIRECTORY)
+FOLDER_FINGERPRINT: Final = Fingerprint(Kind.DIRECTORY)
 UNKNOWN_FINGERPRINT: Final = Fingerprint(Kind.FILE)
 """Placeholder fingerprint for a file that was never scanned. No file has this inode."""
 

@@ -28,7 +28,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, ProblemReason
-from aeorsync.folder.model.local import FOLDER, UNKNOWN_FINGERPRINT, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.runtime import bridge
@@ -220,7 +220,7 @@ def _apply_releases(
                 continue
             text = strip_mark(state.base) if state else ""
             base = str(Marked(text, history))
-            fingerprint = FOLDER if is_folder(state) else UNKNOWN_FINGERPRINT
+            fingerprint = FOLDER_FINGERPRINT if is_folder(state) else UNKNOWN_FINGERPRINT
             ledger.record_synced(
                 [
                     (

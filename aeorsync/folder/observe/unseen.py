@@ -41,7 +41,7 @@ from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import FOLDER, Fingerprint, LocalChange, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import is_same_file
@@ -136,7 +136,7 @@ async def query_version_status(
     resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
     emptied = _directories_of_deleted(rows, resurrected)
     emptied |= {path for path in bare if not emptied.isdisjoint(local.path_and_ancestors(path))}
-    resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER))
+    resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
     late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
     unseen = (not_seen | emptied) - late
     return VersionStatus(

@@ -40,7 +40,7 @@ from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_state
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
-from aeorsync.folder.model.local import FOLDER, LocalChange, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.plan import withheld
@@ -424,4 +424,4 @@ def _is_leaf(change: LocalChange | None) -> bool:
 def _synced_state(change: LocalChange) -> SyncedState:
     if change.content is not None:
         return unversioned_state(change, change.content)
-    return SyncedState(change.fingerprint or FOLDER, change.mtime_ns, change.target.encode())
+    return SyncedState(change.fingerprint or FOLDER_FINGERPRINT, change.mtime_ns, change.target.encode())

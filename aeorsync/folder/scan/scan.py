@@ -46,7 +46,7 @@ from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, LocalChange, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, ConflictCopy, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, StatFields
@@ -189,7 +189,7 @@ class Scan:
             way.append(folder)
             folder = local.parent(folder)
         for one in reversed(way):
-            is_there = known[folder] or self._root.fingerprint(one) == local.FOLDER
+            is_there = known[folder] or self._root.fingerprint(one) == local.FOLDER_FINGERPRINT
             known[one] = known[folder] or ("" if is_there else one)
             folder = one
         return known[folder]
@@ -532,7 +532,7 @@ class DirectoryComparison:
                 name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
             )
             return
-        yield self._note_change(LocalChange(path, FOLDER, self._ledger.synced_state(path)))
+        yield self._note_change(LocalChange(path, FOLDER_FINGERPRINT, self._ledger.synced_state(path)))
 
     def _scan_removed_entries(self, known: Known) -> Iterator[LocalChange]:
         for name, row in known.items():

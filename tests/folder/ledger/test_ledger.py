@@ -18,7 +18,7 @@ from aeorsync.errors import AeorError, BusyError, CorruptError, UnavailableError
 from aeorsync.folder.disk.file_content import content_from_bytes as small
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
-from aeorsync.folder.model.local import FOLDER, ConflictCopy, Fingerprint, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, ConflictCopy, Fingerprint, SyncedState
 from aeorsync.storage.store.lock import FolderLock
 
 FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)
@@ -31,7 +31,7 @@ def file(data: bytes = b"bytes") -> SyncedState:
 
 def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
     link = SyncedState(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
-    ledger.record_synced([("a", SyncedState(FOLDER)), ("a/file", file()), ("a/link", link)])
+    ledger.record_synced([("a", SyncedState(FOLDER_FINGERPRINT)), ("a/file", file()), ("a/link", link)])
     ledger.close()
     with Ledger(ledger.path) as again:
         assert again.synced_state("a/file") == file()
@@ -157,6 +157,6 @@ def test_missing_lock_support_is_not_reported_as_another_process(
 def test_the_ledger_needs_no_returning_clause_which_sqlite_3_34_lacks(ledger: Ledger) -> None:
     statements: list[str] = []
     ledger._db.set_trace_callback(statements.append)
-    ledger.record_synced([("one/x", SyncedState(FOLDER)), ("two/y", SyncedState(FOLDER))])
+    ledger.record_synced([("one/x", SyncedState(FOLDER_FINGERPRINT)), ("two/y", SyncedState(FOLDER_FINGERPRINT))])
     assert [path for path, _ in ledger.synced_below()] == ["one/x", "two/y"]
     assert not [text for text in statements if "RETURNING" in text.upper()]
