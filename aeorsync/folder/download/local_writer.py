@@ -534,7 +534,7 @@ def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, byt
         raise CorruptError(
             "the content that the server sent does not match its hash; it was discarded"
         )
-    return data, local.pack(sizes)
+    return data, local.pack_chunk_list(sizes)
 
 
 def set_metadata(folder: Directory, download: Download, file: StagedFile) -> None:

@@ -139,7 +139,7 @@ class ChunkRange(NamedTuple):
     size: int
 
 
-def pack(references: Iterable[tuple[bytes, int]]) -> bytes:
+def pack_chunk_list(references: Iterable[tuple[bytes, int]]) -> bytes:
     """Pack a list of chunk ids and sizes as the ledger stores it."""
     return b"".join(starmap(CHUNK_REFERENCE.pack, references))
 
