@@ -157,7 +157,7 @@ def chunk_ranges(chunks: bytes) -> Iterator[ChunkRange]:
         start += size
 
 
-def state(kind: int, content: bytes, mtime_ns: int, *, executable: bool) -> State:
+def comparable_state(kind: int, content: bytes, mtime_ns: int, *, executable: bool) -> State:
     """Return the attributes of an entry that are compared between the two sides."""
     if kind == Kind.FILE:
         return State(Kind.FILE, content, executable, mtime_ns)
@@ -204,7 +204,7 @@ class SyncedState(msgspec.Struct, frozen=True):
     def state(self) -> State:
         """The state that `core.reconcile` compares."""
         fingerprint = self.fingerprint
-        return state(
+        return comparable_state(
             fingerprint.kind, self.content, self.mtime_ns, executable=fingerprint.executable
         )
 
@@ -275,7 +275,7 @@ class LocalChange(msgspec.Struct, frozen=True):
         """The state that `core.reconcile` compares."""
         fingerprint = self.fingerprint
         content = self.target.encode() if self.content is None else self.content.hash
-        return fingerprint and state(
+        return fingerprint and comparable_state(
             fingerprint.kind, content, self.mtime_ns, executable=fingerprint.executable
         )
 
