@@ -179,7 +179,7 @@ class LocalWriter:
     def skip_name_collisions(self, downloads: list[Download]) -> list[Download]:
         """Report and skip downloads into directories whose names collide on this disk."""
         context, refused = self._context, set[str]()
-        for path in sorted(local.folders_above(download.path for download in downloads)):
+        for path in sorted(local.ancestor_folders(download.path for download in downloads)):
             if context.ledger.synced_state(path) is None and context.root.exists(path):
                 try:
                     with context.root.open_parent(path) as (above, name):

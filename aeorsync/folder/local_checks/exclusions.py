@@ -163,7 +163,7 @@ def keep_parent_directories(
 ) -> None:
     """Do not sync the deletion of directories that contain excluded paths. Blocking."""
     gone = {path for path, found in local_changes.items() if found.fingerprint is None}
-    kept = gone & local.folders_above(excluded) if gone else gone
+    kept = gone & local.ancestor_folders(excluded) if gone else gone
     for path in kept:
         del local_changes[path]
     if kept:
@@ -190,7 +190,7 @@ def find_remote_own_data(
     """
     found: dict[str, str] = {}
     within: set[str] = set()  # the directories found, and their subdirectories
-    for folder in sorted(local.folders_above(pending)):
+    for folder in sorted(local.ancestor_folders(pending)):
         if local.parent(folder) in within:
             within.add(folder)
             continue
@@ -302,7 +302,7 @@ def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> None:
     The server would reject most of them, but only after receiving the names and contents.
     """
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
-    folders = clashes | local.folders_above(upload.path for upload in plan.uploads)
+    folders = clashes | local.ancestor_folders(upload.path for upload in plan.uploads)
     markers = remote_private_folders(context.ledger, folders)
     if not markers:
         return

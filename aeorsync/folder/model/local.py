@@ -314,7 +314,7 @@ def path_and_ancestors(path: str) -> Iterator[str]:
         path = parent(path)
 
 
-def folders_above(paths: Iterable[str]) -> set[str]:
+def ancestor_folders(paths: Iterable[str]) -> set[str]:
     """Return all folders that some paths are in, without the top folder."""
     above: set[str] = set()
     for path in paths:

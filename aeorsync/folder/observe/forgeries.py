@@ -85,7 +85,7 @@ async def defer_forged_paths(
         await asyncio.sleep(RECHECK_DELAY_S)
     # Deleting or replacing a parent directory would also remove the files that must stay.
     above = {
-        path for path in local.folders_above(forged) if not is_folder(remote_states.get(path))
+        path for path in local.ancestor_folders(forged) if not is_folder(remote_states.get(path))
     }
     return replace(response, late=response.late | forged.keys() | above)
 

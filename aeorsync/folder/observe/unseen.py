@@ -182,7 +182,7 @@ def _deleted_folders(
         return set()
     shown = {path for path, row in rows.items() if row}
     folders = {path for path in shown if remote.is_folder(remote.decode(rows[path]))}
-    folders -= local.folders_above(shown.difference(folders, resurrected))
+    folders -= local.ancestor_folders(shown.difference(folders, resurrected))
     return {
         one for one in folders if tombstones.has_folder(one) and ledger.synced_state(one) is None
     }
@@ -320,5 +320,5 @@ def withhold_hidden(context: PassContext, plan: Plan) -> None:
     sent = [
         upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY
     ]
-    kept |= local.folders_above(kept) - local.folders_above(set(sent) - kept)
+    kept |= local.ancestor_folders(kept) - local.ancestor_folders(set(sent) - kept)
     plan.uploads = [upload for upload in plan.uploads if upload.path not in kept]

@@ -96,7 +96,7 @@ def plan_remote(ledger: Ledger, selection: Selection, plan: Plan) -> None:
             system_files.append(DeleteRemote(path, synced, state.etag or state.base))
         else:
             others.append(path)
-    kept = local.folders_above(others)
+    kept = local.ancestor_folders(others)
     plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in kept]
     deleted = directories - kept
     plan.remote_deletes += [
@@ -135,7 +135,7 @@ def split_at_conflicts(plan: Plan) -> tuple[Plan, Plan]:
 
     A directory can be deleted or replaced only when the conflict copies in it are gone.
     """
-    above = local.folders_above(plan.conflict_updates)
+    above = local.ancestor_folders(plan.conflict_updates)
     first, last = Plan(), Plan()
     for step in plan.local_deletes:
         (last if step.path in above else first).local_deletes.append(step)

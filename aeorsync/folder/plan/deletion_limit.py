@@ -650,7 +650,7 @@ class DeletionGuard:
 
 def _keep_files(plan: Plan, held: Collection[str]) -> None:
     """Remove the deletions of some files from a plan, with their folders and conflict copies."""
-    kept = local.folders_above(held).union(held)
+    kept = local.ancestor_folders(held).union(held)
     plan.local_deletes = [step for step in plan.local_deletes if step.path not in kept]
     plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path not in kept]
     plan.copy_edits = [
@@ -660,7 +660,7 @@ def _keep_files(plan: Plan, held: Collection[str]) -> None:
 
 def _restrict_to_deletions(plan: Plan, files: Collection[str]) -> None:
     """Reduce a plan to the deletions of some files, with their folders and conflict copies."""
-    paths = local.folders_above(files).union(files)
+    paths = local.ancestor_folders(files).union(files)
     plan.downloads, plan.uploads, plan.state_updates = [], [], {}
     plan.local_deletes = [step for step in plan.local_deletes if step.path in paths]
     plan.remote_deletes = [delete for delete in plan.remote_deletes if delete.path in paths]

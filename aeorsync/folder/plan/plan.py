@@ -30,7 +30,7 @@ from aeorsync.folder.model.local import (
     Fingerprint,
     LocalChange,
     SyncedState,
-    folders_above,
+    ancestor_folders,
     path_and_ancestors,
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState, is_folder
@@ -364,7 +364,7 @@ def _report_replaced_folders(plan: Plan) -> None:
         for download in plan.downloads
         if is_folder(download.fingerprint) and not is_folder(download.remote)
     }
-    clashes = replaced and replaced & folders_above(upload.path for upload in plan.uploads)
+    clashes = replaced and replaced & ancestor_folders(upload.path for upload in plan.uploads)
     if clashes:
         plan.downloads = [download for download in plan.downloads if download.path not in clashes]
         plan.uploads = [
@@ -379,8 +379,8 @@ def _report_replaced_folders(plan: Plan) -> None:
 
 def _keep_needed_folders(plan: Plan) -> None:
     """Keep a folder that one side deleted while the other side has changes inside of it."""
-    needed_locally = folders_above([download.path for download in plan.downloads])
-    needed_remotely = folders_above([upload.path for upload in plan.uploads])
+    needed_locally = ancestor_folders([download.path for download in plan.downloads])
+    needed_remotely = ancestor_folders([upload.path for upload in plan.uploads])
     for delete in plan.remote_deletes:
         if delete.path in needed_locally and delete.kind is Kind.DIRECTORY:
             plan.downloads.append(Download(delete.path, RemoteState(Kind.DIRECTORY), None, None))

@@ -96,7 +96,7 @@ def keep_unseen(context: PassContext, plan: Plan, unseen: Container[str]) -> Non
         context.report_problem(
             path, ProblemReason.LOCAL_CHANGE, "the server has never seen the version that is here"
         )
-    above = local.folders_above(kept)
+    above = local.ancestor_folders(kept)
     plan.local_deletes = [
         step for step in plan.local_deletes if not (step.path in kept or step.path in above)
     ]
@@ -119,7 +119,7 @@ def _keep_uploads(restore: RestorePass, plan: Plan) -> None:
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
     rules = {step.path for step in plan.downloads if _is_relevant_ignore_file(restore, step.path)}
-    rules |= local.folders_above(rules)
+    rules |= local.ancestor_folders(rules)
     plan.downloads = [step for step in plan.downloads if step.path in rules]
     plan.local_deletes = []
 
@@ -134,7 +134,7 @@ def _keep_downloads(restore: RestorePass, plan: Plan) -> None:
             [step for step in plan.downloads if step.fingerprint is None],
             [],
         )
-    above_spared = local.folders_above(restore.unrestorable)
+    above_spared = local.ancestor_folders(restore.unrestorable)
     plan.local_deletes = [
         step
         for step in plan.local_deletes

@@ -216,7 +216,7 @@ class StaleCopyFinder:
             for path, change in self._local_changes.items()
             if change.fingerprint and path not in stale and path not in directories
         )
-        return stale | dict.fromkeys(directories - local.folders_above(staying), _NO_VERSION)
+        return stale | dict.fromkeys(directories - local.ancestor_folders(staying), _NO_VERSION)
 
     async def _confirm_again(self, earlier: Mapping[str, TrashedVersion]) -> None:
         """Upload the stale copies whose versions the server can no longer restore."""
@@ -231,7 +231,7 @@ class StaleCopyFinder:
         # A repository stays whole, and a file keeps the directories above it.
         repositories = await bridge.run(self._enclosing_git_dirs, lost)
         lost |= {path for path in earlier if not repositories.isdisjoint(_ancestor_paths(path))}
-        lost |= local.folders_above(lost) & earlier.keys()
+        lost |= local.ancestor_folders(lost) & earlier.keys()
         for path in lost:
             self._rows.pop(path, None)
             self._local_changes.pop(path, None)
@@ -277,7 +277,7 @@ class StaleCopyFinder:
         is_there = self._context.root.exists
         return {
             directory
-            for directory in ("", *local.folders_above(paths))
+            for directory in ("", *local.ancestor_folders(paths))
             if all(is_there(local.join(directory, name)) for name in ("HEAD", "objects"))
         }
 
@@ -370,7 +370,7 @@ class StaleCopyFinder:
 
     def _outside_private_folders(self, paths: list[str]) -> list[str]:
         """Return the paths whose upload no private folder on the server blocks."""
-        private = remote_private_folders(self._context.ledger, local.folders_above(paths))
+        private = remote_private_folders(self._context.ledger, local.ancestor_folders(paths))
         return [path for path in paths if private.isdisjoint(_ancestor_paths(path))]
 
     def _report_purged(self, paths: list[str]) -> None:

@@ -203,7 +203,7 @@ class WithheldFinder:
     def _ended(self, recorded: Iterable[str], in_use: AbstractSet[str]) -> list[str]:
         """Return the recorded paths that no longer protect anything."""
         context, rules = self._context, _StoredRules(self._current)
-        above_unread = local.folders_above(self._unread)
+        above_unread = local.ancestor_folders(self._unread)
         ended = []
         for path in recorded:
             if path in in_use or path in above_unread or self._is_unread(path):

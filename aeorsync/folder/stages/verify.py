@@ -104,7 +104,7 @@ def _pending_in_scope(
         return ledger.pending()
     # A remote directory deletion may have been waiting for its last local entry to go.
     paths = changes.remote.paths.union(
-        changes.local.changes, scanned, local.folders_above(scanned)
+        changes.local.changes, scanned, local.ancestor_folders(scanned)
     )
     if ledger.has_pending():
         # A change inside a directory may have been blocked by a file with the same name.

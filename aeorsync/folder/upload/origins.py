@@ -55,7 +55,7 @@ class Origins:
         """Return the paths whose origins go with a commit that changes ``paths``."""
         if not self._sources:
             return []
-        return sorted(self._sources.keys() & {*uploads, *local.folders_above(paths)})
+        return sorted(self._sources.keys() & {*uploads, *local.ancestor_folders(paths)})
 
     def for_request(self, paths: Iterable[str], scope: RemoteScope) -> list[CommitOrigin]:
         """Return the origins of some paths as a commit has them."""
@@ -176,7 +176,7 @@ def _find_directory_origins(
 ) -> tuple[dict[str, MoveSource | None], dict[str, int]]:
     """Return the origins of directories, and the IDs of those that replaced synced ones."""
     dropped = {delete.path for delete in plan.remote_deletes}
-    above = local.folders_above([*dropped, *(upload.path for upload in plan.uploads)]) - dropped
+    above = local.ancestor_folders([*dropped, *(upload.path for upload in plan.uploads)]) - dropped
     rows = ((path, ledger.synced_state(path)) for path in above)
     synced = {
         path: before

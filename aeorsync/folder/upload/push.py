@@ -66,7 +66,7 @@ from aeorsync.folder.model.events import (
     Side,
     Uploaded,
 )
-from aeorsync.folder.model.local import chunk_ids, folders_above, path_and_ancestors
+from aeorsync.folder.model.local import chunk_ids, ancestor_folders, path_and_ancestors
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
@@ -332,7 +332,7 @@ class _Push:
             return msgspec.structs.replace(batch, uploads=uploads)
         self._handle_rejection(batch, path, error)
         if batch.delete_at(path):
-            self._needed |= folders_above([path])
+            self._needed |= ancestor_folders([path])
             left = self._without_needed(left)
         if self._refused < MAX_REFUSED:
             return left
