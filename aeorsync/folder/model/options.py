@@ -21,7 +21,7 @@ from aeorsync.errors import BadRequestError
 
 ALWAYS_ALLOWED_DELETIONS: Final = 10
 """Deletions that every percentage limit except 0% allows, since small folders change often."""
-_LIMIT: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
+_LIMIT_PATTERN: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
 _ALL: Final = 100
 _HALF: Final = 50
 
@@ -35,7 +35,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
     @classmethod
     def parse(cls, text: str) -> "DeleteLimit":
         """Read a limit that the user wrote."""
-        found = _LIMIT.match(text.strip())
+        found = _LIMIT_PATTERN.match(text.strip())
         if found is None or (found[2] and int(found[1]) > _ALL):
             raise BadRequestError(f"{text!r} is not a valid limit: use a number or a percentage")
         return cls(int(found[1]), bool(found[2]))
