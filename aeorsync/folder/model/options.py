@@ -22,7 +22,7 @@ from aeorsync.errors import BadRequestError
 ALWAYS_ALLOWED_DELETIONS: Final = 10
 """Deletions that every percentage limit except 0% allows, since small folders change often."""
 _LIMIT_PATTERN: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
-_ALL: Final = 100
+_HUNDRED_PERCENT: Final = 100
 _HALF: Final = 50
 
 
@@ -36,14 +36,14 @@ class DeleteLimit(msgspec.Struct, frozen=True):
     def parse(cls, text: str) -> "DeleteLimit":
         """Read a limit that the user wrote."""
         found = _LIMIT_PATTERN.match(text.strip())
-        if found is None or (found[2] and int(found[1]) > _ALL):
+        if found is None or (found[2] and int(found[1]) > _HUNDRED_PERCENT):
             raise BadRequestError(f"{text!r} is not a valid limit: use a number or a percentage")
         return cls(int(found[1]), bool(found[2]))
 
     @property
     def is_unlimited(self) -> bool:
         """Whether everything may be deleted."""
-        return self.is_percent and self.number >= _ALL
+        return self.is_percent and self.number >= _HUNDRED_PERCENT
 
     @property
     def is_strict(self) -> bool:
@@ -58,7 +58,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
             return deleted <= self.number
         return (
             deleted <= ALWAYS_ALLOWED_DELETIONS * (self.number > 0)
-            or deleted * _ALL <= known * self.number
+            or deleted * _HUNDRED_PERCENT <= known * self.number
         )
 
     def __str__(self) -> str:
