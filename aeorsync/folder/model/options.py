@@ -23,13 +23,13 @@ ALWAYS_ALLOWED_DELETIONS: Final = 10
 """Deletions that every percentage limit except 0% allows, since small folders change often."""
 _LIMIT_PATTERN: Final = re.compile(r"(\d{1,9})(%?)\Z", re.ASCII)
 _HUNDRED_PERCENT: Final = 100
-_HALF: Final = 50
+_DEFAULT_PERCENT: Final = 50
 
 
 class DeleteLimit(msgspec.Struct, frozen=True):
     """The maximum that a pass may delete on one side, as a count or a percentage of paths."""
 
-    number: int = _HALF
+    number: int = _DEFAULT_PERCENT
     is_percent: bool = True
 
     @classmethod
@@ -48,7 +48,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
     @property
     def is_strict(self) -> bool:
         """Whether the user has chosen a limit that also holds deletions confirmed elsewhere."""
-        return not self.is_percent or self.number < _HALF
+        return not self.is_percent or self.number < _DEFAULT_PERCENT
 
     def allows(self, deleted: int, known: int) -> bool:
         """Whether ``deleted`` of ``known`` paths may be deleted."""
