@@ -66,6 +66,6 @@ def after_download(previous: Permissions | None, closed: int, *, is_exact: bool)
     return Permissions(closed if is_exact else closed | previous.shared, previous.local)
 
 
-def opened_bits(previous: Permissions | None, now: Permissions | None) -> int:
+def gained_read_bits(previous: Permissions | None, now: Permissions | None) -> int:
     """Return the read bits that the shared file has gained."""
     return 0 if previous is None or now is None else previous.shared & ~now.shared

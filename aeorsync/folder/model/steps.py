@@ -19,7 +19,7 @@ from aeorsync.folder.model.local import (
     SyncedState,
     path_and_ancestors,
 )
-from aeorsync.folder.model.permissions import Permissions, after_upload, opened_bits
+from aeorsync.folder.model.permissions import Permissions, after_upload, gained_read_bits
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
 
 
@@ -46,7 +46,7 @@ class Download(NamedTuple):
     @property
     def granted_bits(self) -> int:
         """The read permission bits that were granted since the path was last synced."""
-        return opened_bits(
+        return gained_read_bits(
             self.synced.permissions if self.synced else None, self.remote.synced_permissions(self.synced)
         )
 
@@ -121,7 +121,7 @@ class Upload(NamedTuple):
     @property
     def widens_access(self) -> bool:
         """Whether the upload lets additional users read the file."""
-        return opened_bits(self.synced.permissions if self.synced else None, self.permissions) != 0
+        return gained_read_bits(self.synced.permissions if self.synced else None, self.permissions) != 0
 
     def with_content(self, content: Content | None) -> "Upload":
         """Return this step with the content that has been read, if any."""
