@@ -34,7 +34,7 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
 from aeorsync.wire.sync import DiffReply, Held, SeenReply
 
-Chunks = bytes
+JoinedChunkIds = bytes
 """Chunk ids, 32 bytes each, joined, in file order."""
 _KINDS: Final = {"file": Kind.FILE, "symlink": Kind.SYMLINK, "directory": Kind.DIRECTORY}
 
@@ -130,7 +130,7 @@ class LosingVersion(msgspec.Struct, frozen=True, array_like=True, gc=False):
     deleted: bool
     content: bytes
     size: int
-    chunks: Chunks
+    chunks: JoinedChunkIds
     executable: bool
     mtime_ns: int
     node: int
@@ -159,7 +159,7 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     kind: int
     content: bytes = b""
     size: int = 0
-    chunks: Chunks = b""
+    chunks: JoinedChunkIds = b""
     executable: bool = False
     mtime_ns: int = 0
     base: str = ""
