@@ -169,7 +169,7 @@ async def _recheck_with_server(
             ):
                 del forged[path]
         elif forged[path] == HEADER_UNAVAILABLE:
-            state = remote.state_of(entry)
+            state = remote.entry_to_state(entry)
             if state != remote_states[path]:
                 await bridge.run(context.ledger.add_pending, {path: remote.encode(state)})
                 context.remaining.retry_paths.add(path)
