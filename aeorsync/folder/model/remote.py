@@ -286,7 +286,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         _check_range(file.size),
         _joined_chunk_ids(file),
         file.executable or False,
-        _mtime(file),
+        _mtime_ns(file),
         file.base or file.etag or "",
         file.version,
         tuple(map(_to_losing_version, file.losers)),
@@ -301,7 +301,7 @@ def _symlink_to_state(link: sync.LinkAdded) -> RemoteState:
     return RemoteState(
         Kind.SYMLINK,
         link.target.encode(),
-        mtime_ns=_mtime(link),
+        mtime_ns=_mtime_ns(link),
         base=link.base or link.etag or "",
         version=link.version or "",
         losers=tuple(map(_to_losing_version, link.losers)),
@@ -309,7 +309,7 @@ def _symlink_to_state(link: sync.LinkAdded) -> RemoteState:
     )
 
 
-def _mtime(change: sync.FileAdded | sync.LinkAdded) -> int:
+def _mtime_ns(change: sync.FileAdded | sync.LinkAdded) -> int:
     ms = change.mtime or 0
     return _check_range(ms * NS_PER_MS if change.mtime_ns is None else change.mtime_ns, -MAX_SIZE)
 
