@@ -81,7 +81,9 @@ def _explicit_relative_path(local: Path) -> str:
 
 def server_of_synced_folder(status: StatusRecord, server: ServerOptions) -> TargetNode:
     """Return the server of a synced folder, with the key from the options or a login."""
-    if (server.url is not None or server.profile is not None) and status.has_address(server.node.url):
+    if (server.url is not None or server.profile is not None) and status.has_address(
+        server.node.url
+    ):
         return server.node
     return target.resolve_folder_target(
         (status.url, *status.addresses), server.key, status.profile
@@ -115,7 +117,9 @@ def _means_server_path(
 def _would_send_foreign_key(node: TargetNode, status: StatusRecord, server: ServerOptions) -> bool:
     """Whether a folder's node would receive a key that may be meant for the default server."""
     is_same_key = node.key is not None and node.key == server.node.key
-    return is_same_key and not (status.has_address(server.node.url) or target.uses_stored_key(node))
+    return is_same_key and not (
+        status.has_address(server.node.url) or target.uses_stored_key(node)
+    )
 
 
 def _server_has_path(node: TargetNode, names: tuple[str, ...], *, is_secret: bool) -> bool:

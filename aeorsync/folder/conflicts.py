@@ -54,7 +54,7 @@ from aeorsync.folder.model.local import (
     SyncedState,
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
-from aeorsync.folder.model.steps import Download, EditCopy, Upload
+from aeorsync.folder.model.steps import ConflictCopyEdit, Download, Upload
 from aeorsync.folder.upload.batch import commit_file
 from aeorsync.folder.upload.large_files import report_rejected, send_file
 from aeorsync.runtime import bridge
@@ -396,7 +396,7 @@ def _has_same_kind_and_size(fingerprint: Fingerprint, loser: LosingVersion) -> b
 
 
 async def push_copy_edits(
-    context: PassContext, edits: Iterable[EditCopy], *, pushes: bool, deletes: bool
+    context: PassContext, edits: Iterable[ConflictCopyEdit], *, pushes: bool, deletes: bool
 ) -> None:
     """Send edits and deletions of conflict copies to the server, if the options allow it."""
     for edit in edits:
@@ -415,7 +415,7 @@ async def push_copy_edits(
             report_rejected(context, edit.change.path, error)
 
 
-async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
+async def _push_copy_deletion(context: PassContext, edit: ConflictCopyEdit) -> None:
     synced = await bridge.run(context.ledger.synced_state, edit.path)
     path = context.scope.absolute(edit.path)
     if synced is None:
@@ -435,7 +435,7 @@ async def _push_copy_deletion(context: PassContext, edit: EditCopy) -> None:
         context.remaining.retry_paths.add(edit.change.path)
 
 
-async def _discard_version(context: PassContext, path: str, edit: EditCopy) -> None:
+async def _discard_version(context: PassContext, path: str, edit: ConflictCopyEdit) -> None:
     try:
         await context.server.give_up(path, edit.copy.version)
     except NotFoundError:
@@ -452,7 +452,7 @@ async def _delete_copy_on_server(context: PassContext, path: str, copy: Conflict
     await context.server.commit(CommitRequest(deletes=[gone]))
 
 
-async def _push_copy_edit(context: PassContext, edit: EditCopy) -> None:
+async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     found = edit.change
     fingerprint = found.fingerprint
     if fingerprint is None or fingerprint.kind is not Kind.FILE or found.content is None:

@@ -289,7 +289,9 @@ class PassContext(msgspec.Struct):
             ]
             self.ledger.journal.tombstones.add(deleted_states, self.began_ns)
             self.ledger.forget(gone)
-            self.ledger.record_synced(directory_ids.add_directory_ids(self.root, self.ledger, states))
+            self.ledger.record_synced(
+                directory_ids.add_directory_ids(self.root, self.ledger, states)
+            )
 
 
 def synced_states_after_commit(

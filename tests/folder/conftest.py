@@ -77,7 +77,7 @@ def big(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> byte
     monkeypatch.setattr(transfers, "INITIAL_REQUEST_BYTES", 256 * KIB)
     monkeypatch.setattr(transfers, "MAX_REQUEST_BYTES", 512 * KIB)
     monkeypatch.setattr("aeorsync.folder.disk.file_content._READ_BLOCK_SIZE", 512 * KIB)
-    monkeypatch.setattr("aeorsync.folder.download.large_files._PIECE", 512 * KIB)
+    monkeypatch.setattr("aeorsync.folder.download.large_files._READ_BLOCK_SIZE", 512 * KIB)
     return Random(request.node.nodeid).randbytes(3_000_000)
 
 

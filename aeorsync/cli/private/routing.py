@@ -111,7 +111,9 @@ async def unshown_roots(client: BaseClient, folder: str) -> set[str]:
     These are the ones that this machine syncs, and deleted ones whose names nothing has taken.
     """
     top = f"{folder.rstrip('/')}/"
-    found = {kept.root for note, kept in _synced_private_folders() if note.has_address(client.address)}
+    found = {
+        kept.root for note, kept in _synced_private_folders() if note.has_address(client.address)
+    }
     tail = f"{SUFFIX}/{KDF}"
     query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
     with suppress(NotFoundError, DeniedError):

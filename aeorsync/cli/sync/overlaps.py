@@ -101,7 +101,9 @@ def _excludes(record: FolderRecord, note: StatusRecord, inner: str) -> bool:
     if inner == "." or not note.last_pass:
         return False
     with suppress(AeorError), Ledger(record.ledger) as ledger:
-        return ledger.synced_state(inner) is None and next(ledger.synced_below(inner), None) is None
+        return (
+            ledger.synced_state(inner) is None and next(ledger.synced_below(inner), None) is None
+        )
     return False
 
 

@@ -138,7 +138,9 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
     known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
     if text.startswith(("http://", "https://")):
         remote = parse_remote(RawValue(text, "FOLDER"))
-        found = [one for one in known if one[1].has_address(remote.url) and one[1].path == remote.path]
+        found = [
+            one for one in known if one[1].has_address(remote.url) and one[1].path == remote.path
+        ]
     else:
         local = str(parse_local(RawValue(text, "FOLDER")))
         found = [one for one in known if one[1].local == local]

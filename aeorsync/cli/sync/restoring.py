@@ -36,7 +36,12 @@ from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord, StoredOptions
+from aeorsync.folder.ledger.registry import (
+    FolderRecord,
+    FolderRegistry,
+    StatusRecord,
+    StoredOptions,
+)
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model import local

@@ -21,7 +21,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
-from aeorsync.folder.ledger.private_key import read_key, compute_state_code
+from aeorsync.folder.ledger.private_key import compute_state_code, read_key
 from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
     DelayedPath,

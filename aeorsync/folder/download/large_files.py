@@ -136,10 +136,15 @@ class _ChunkedDownload:
                 partial_file = await bridge.run(self._prepare_download)
             async with self._write_order:
                 await self._write_order.wait_for(
-                    lambda: self._is_broken or self._pieces_started - self._pieces_written < MAX_BUFFERED_PIECES
+                    lambda: (
+                        self._is_broken
+                        or self._pieces_started - self._pieces_written < MAX_BUFFERED_PIECES
+                    )
                 )
             number, at = self._pieces_started, self._next_chunk_index
-            ids = self._ids[at : at + max(1, self.context.request_sizer.request_bytes // _AVERAGE_CHUNK_SIZE)]
+            ids = self._ids[
+                at : at + max(1, self.context.request_sizer.request_bytes // _AVERAGE_CHUNK_SIZE)
+            ]
             self._pieces_started += 1
             self._next_chunk_index += len(ids)
         if not ids or self._is_broken:
@@ -194,10 +199,14 @@ class _ChunkedDownload:
                 self._read_chunk_data, ids, await fetch_chunks(context, ids, checked=True)
             )
 
-    async def _write_piece_in_order(self, partial_file: _PartialFile, number: int, found: _ChunkData) -> None:
+    async def _write_piece_in_order(
+        self, partial_file: _PartialFile, number: int, found: _ChunkData
+    ) -> None:
         """Write a piece once those before it are written."""
         async with self._write_order:
-            await self._write_order.wait_for(lambda: self._pieces_written == number or self._is_broken)
+            await self._write_order.wait_for(
+                lambda: self._pieces_written == number or self._is_broken
+            )
             if self._is_broken:
                 return
             with translate_disk_errors(self.path):
@@ -213,7 +222,9 @@ class _ChunkedDownload:
         self._bases = find_delta_bases(self.step, self._on_disk)
         with translate_disk_errors(self.path):
             # Store it here, so that `close` finds the file even if the caller is cancelled.
-            self._partial_file = partial_file = self._open_partial_file(self._folders.open_parent(self.path))
+            self._partial_file = partial_file = self._open_partial_file(
+                self._folders.open_parent(self.path)
+            )
         return partial_file
 
     def _open_partial_file(self, folder: Directory) -> _PartialFile:
@@ -259,7 +270,9 @@ class LargeDownload(_ChunkedDownload):
         partial_file = super()._open_partial_file(folder) if file is None else _PartialFile(file)
         try:
             if part is None or file is None:
-                ledger.add_partial_download(PartialDownload(self.path, partial_file.file.name, content))
+                ledger.add_partial_download(
+                    PartialDownload(self.path, partial_file.file.name, content)
+                )
             else:
                 file.size = 0
                 if part.content == content:

@@ -116,7 +116,9 @@ class OpenDirectories:
                     self.sync()
                 self.close()
             with translate_disk_errors(parent):
-                found = Directory(self._root.settings, self._open_or_create(parent, create=create), parent)
+                found = Directory(
+                    self._root.settings, self._open_or_create(parent, create=create), parent
+                )
             self._directories[parent] = found
         return found
 
@@ -213,7 +215,8 @@ class LocalWriter:
             folder.make_folder(name, download.remote.closed)
             return {
                 download.path: SyncedState(
-                    local.FOLDER_FINGERPRINT, permissions=download.remote.synced_permissions(download.synced)
+                    local.FOLDER_FINGERPRINT,
+                    permissions=download.remote.synced_permissions(download.synced),
                 )
             }
 
@@ -278,7 +281,9 @@ class LocalWriter:
                 remote_state.executable,
             )
             if is_touched or remote_state.closed or download.granted_bits:
-                synced = self._update_file_metadata(new, download, fingerprint, chunks, should_fsync=should_fsync)
+                synced = self._update_file_metadata(
+                    new, download, fingerprint, chunks, should_fsync=should_fsync
+                )
             else:
                 synced = self._installed_state(fingerprint, download, chunks)
             return {source.path: None, download.path: synced}
@@ -329,7 +334,9 @@ class LocalWriter:
     ) -> StateUpdates:
         """Run ``apply_step`` for each step, continuing after errors, then sync the directories."""
         updates: StateUpdates = {}
-        with closing(OpenDirectories(self._context.root, syncs_filesystem=syncs_filesystem)) as folders:
+        with closing(
+            OpenDirectories(self._context.root, syncs_filesystem=syncs_filesystem)
+        ) as folders:
             for step in steps:
                 try:
                     with translate_disk_errors(step.path):
@@ -415,7 +422,10 @@ class LocalWriter:
         # the mtime is too recent. The ctime does not count, because the installation itself
         # changed it.
         is_racy = local.is_recent_timestamp(fingerprint.mtime_ns, self._clock.now_ns())
-        remote_state, permissions = download.remote, download.remote.synced_permissions(download.synced)
+        remote_state, permissions = (
+            download.remote,
+            download.remote.synced_permissions(download.synced),
+        )
         return SyncedState(
             fingerprint,
             remote_state.mtime_ns,

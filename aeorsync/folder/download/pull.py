@@ -38,8 +38,8 @@ from aeorsync.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
 from aeorsync.folder.download.local_writer import (
     MAX_OPEN_DIRECTORIES,
     DownloadBatch,
-    LocalWriter,
     LocalMove,
+    LocalWriter,
     StateUpdates,
 )
 from aeorsync.folder.model import local
@@ -87,9 +87,13 @@ class _Pull:
                 self._writer.make_folders, await self._skip_name_collisions(some)
             )
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
-        await self._install_files_and_symlinks([step for step in leaves if not is_folder(step.fingerprint)])
+        await self._install_files_and_symlinks(
+            [step for step in leaves if not is_folder(step.fingerprint)]
+        )
         await self._apply_deletions()
-        await self._install_files_and_symlinks([step for step in leaves if is_folder(step.fingerprint)])
+        await self._install_files_and_symlinks(
+            [step for step in leaves if is_folder(step.fingerprint)]
+        )
 
     def _has_valid_name(self, step: Download) -> bool:
         error_text = names.path_error(step.path)
@@ -113,7 +117,9 @@ class _Pull:
         same_content = [step for step in downloads if step.has_same_content]
         await self._apply_in_batches(self._writer.touch, same_content)
         downloads = await self._apply_moves(
-            [step for step in downloads if not step.has_same_content] if same_content else downloads
+            [step for step in downloads if not step.has_same_content]
+            if same_content
+            else downloads
         )
         links = [step for step in downloads if step.remote.kind == Kind.SYMLINK]
         await self._apply_in_batches(self._writer.make_symlinks, links)
@@ -145,7 +151,9 @@ class _Pull:
                 stats.deleted_local += 1
                 self._context.report(Moved(step.source.path, step.path, Side.LOCAL))
             if succeeded:
-                self._progress.add(2 * len(succeeded), sum(step.download.remote.size for step in succeeded))
+                self._progress.add(
+                    2 * len(succeeded), sum(step.download.remote.size for step in succeeded)
+                )
         moved = {step.path for step in moves if step.source.path not in self._deletes}
         return [step for step in downloads if step.path not in moved]
 

@@ -11,8 +11,8 @@ The client locks single bytes of the empty file ``heartbeat`` in the folder's re
 So nothing is written: a heartbeat works on a full disk and wakes no sleeping one. The locks end
 with the process. Neither a change of the wall clock nor a suspend makes a heartbeat look old.
 
-``sync forget`` makes the file one byte longer before it deletes the record (`dismiss_watchers`). A client
-that has the file open still sees that, and so can tell this command from a lost record.
+``sync forget`` makes the file one byte longer before it deletes the record (`dismiss_watchers`). A
+client that has the file open still sees that, and so can tell this command from a lost record.
 
 These are POSIX locks. A process does not see its own, and loses them when it closes any descriptor
 of the file, so a client must not call `read_liveness` once it has a `Heartbeat` there.
@@ -125,7 +125,9 @@ def read_liveness(record: Path) -> Liveness:
     with suppress(OSError), (record / FILE).open("rb", buffering=0) as file:
         handle = file.fileno()
         if not _is_locked(handle, _OWNER_LOCK_BYTE, 1):
-            return Liveness.STANDBY if _is_locked(handle, _STANDBY_LOCK_BYTE, 1) else Liveness.ABSENT
+            return (
+                Liveness.STANDBY if _is_locked(handle, _STANDBY_LOCK_BYTE, 1) else Liveness.ABSENT
+            )
         oldest = max(1, int(SystemClock().monotonic()) - MAX_AGE_S)
         if _is_locked(handle, _FIRST_HEARTBEAT_BYTE + oldest, _LOCK_TO_END_OF_FILE):
             return Liveness.ALIVE

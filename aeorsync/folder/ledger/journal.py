@@ -11,8 +11,8 @@ change, and unknown records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `forged`, `has_new_releases`, `withheld`, `needs_rescan`) and a client that is identifying its cluster
-(`cluster`) write while another client runs. That client detects it with
+(`held`, `forged`, `has_new_releases`, `withheld`, `needs_rescan`) and a client that is identifying
+its cluster (`cluster`) write while another client runs. That client detects it with
 `LedgerFile.detect_external_writes`.
 
 Blocking and thread-safe.
@@ -61,7 +61,9 @@ class TextCodec(Generic[T]):
 
 TEXT_CODEC: Final[TextCodec[str]] = TextCodec(str, str)
 NUMBER_CODEC: Final[TextCodec[int]] = TextCodec(str, int)
-FLAG_CODEC: Final[TextCodec[bool]] = TextCodec(lambda is_there: "" if is_there else None, lambda _: True)
+FLAG_CODEC: Final[TextCodec[bool]] = TextCodec(
+    lambda is_there: "" if is_there else None, lambda _: True
+)
 """A boolean that is true if the record exists."""
 
 
@@ -209,7 +211,9 @@ class Tombstones:
 
     def get(self, path: str) -> SyncedState | None:
         """Return the version and ETag that were deleted at a path; None if it has no tombstone."""
-        rows = self._file.select("SELECT value FROM notes WHERE name = ?", (_TOMBSTONE_PREFIX + path,))
+        rows = self._file.select(
+            "SELECT value FROM notes WHERE name = ?", (_TOMBSTONE_PREFIX + path,)
+        )
         if not rows:
             return None
         _, version, base = rows[0][0].split(" ", 2)
@@ -229,7 +233,10 @@ class Tombstones:
         day = now_ns // _DAY_NS
         rows = [
             # The slash hides a folder, which has no version, from released clients.
-            (_TOMBSTONE_PREFIX + path + "/" * is_folder(synced), f"{day} {synced.version} {synced.base}")
+            (
+                _TOMBSTONE_PREFIX + path + "/" * is_folder(synced),
+                f"{day} {synced.version} {synced.base}",
+            )
             for path, synced in gone
             if (synced.version and synced.base) or is_folder(synced)
         ]
@@ -247,12 +254,16 @@ class Tombstones:
 
     def paths(self) -> list[str]:
         """Return all paths that have a tombstone. A directory's path ends with a slash."""
-        rows = self._file.select("SELECT name FROM notes WHERE name >= ? AND name < ?", _TOMBSTONE_NAME_RANGE)
+        rows = self._file.select(
+            "SELECT name FROM notes WHERE name >= ? AND name < ?", _TOMBSTONE_NAME_RANGE
+        )
         return [name.removeprefix(_TOMBSTONE_PREFIX) for (name,) in rows]
 
     def remove(self, paths: Iterable[str]) -> None:
         """Delete the tombstones of the given paths, in the form that `paths` returns."""
-        self._file.write("DELETE FROM notes WHERE name = ?", [(_TOMBSTONE_PREFIX + path,) for path in paths])
+        self._file.write(
+            "DELETE FROM notes WHERE name = ?", [(_TOMBSTONE_PREFIX + path,) for path in paths]
+        )
 
     def clear(self) -> None:
         """Delete all tombstones."""

@@ -167,7 +167,9 @@ class Ledger(LedgerFile):
     def synced_below(self, folder: str = "") -> Iterator[tuple[str, SyncedState]]:
         """Yield the synced states below a directory, each directory before its contents."""
         for number, path in self._subtree_directories(folder):
-            rows = self.select(f"SELECT {_ENTRIES_WITH_PERMISSIONS} WHERE folder = ? ORDER BY name", (number,))
+            rows = self.select(
+                f"SELECT {_ENTRIES_WITH_PERMISSIONS} WHERE folder = ? ORDER BY name", (number,)
+            )
             yield from [(local.join(path, row[1]), _to_synced_state(row[1:])) for row in rows]
 
     def find_by_content(self, content: bytes, limit: int = -1) -> list[tuple[str, SyncedState]]:
@@ -209,12 +211,16 @@ class Ledger(LedgerFile):
         """Return the fingerprints of a folder's entries between two names, both included."""
         if last is None:
             return self.select(f"{_SELECT_FINGERPRINTS} >= ?", (self._directory_id(folder), first))
-        return self.select(f"{_SELECT_FINGERPRINTS} BETWEEN ? AND ?", (self._directory_id(folder), first, last))
+        return self.select(
+            f"{_SELECT_FINGERPRINTS} BETWEEN ? AND ?", (self._directory_id(folder), first, last)
+        )
 
     def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[FingerprintRow]:
         """Return the fingerprints of some entries of a folder."""
         marks = ",".join("?" * len(names))
-        return self.select(f"{_SELECT_FINGERPRINTS} IN ({marks})", (self._directory_id(folder), *names))
+        return self.select(
+            f"{_SELECT_FINGERPRINTS} IN ({marks})", (self._directory_id(folder), *names)
+        )
 
     # Conflict copies.
 
@@ -244,7 +250,9 @@ class Ledger(LedgerFile):
 
     def copies_in(self, folder: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies in one folder, by their paths."""
-        return _to_copies(self.select(f"{_SELECT_COPIES} WHERE folder = ?", (self._directory_id(folder),)))
+        return _to_copies(
+            self.select(f"{_SELECT_COPIES} WHERE folder = ?", (self._directory_id(folder),))
+        )
 
     def copies_of(self, path: str) -> dict[str, ConflictCopy]:
         """Return the conflict copies of one path, by their own paths."""

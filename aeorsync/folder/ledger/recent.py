@@ -70,7 +70,9 @@ class RecentChanges:
             " WHERE side = ? AND (NOT young OR deleted >= ?) AND NOT EXISTS"
             " (SELECT 1 FROM entries WHERE kind = 2 AND entries.content = gone.content)"
         )
-        return [RecentDeletion(*row) for row in self._file.select(text, (side.value, young_since_ms))]
+        return [
+            RecentDeletion(*row) for row in self._file.select(text, (side.value, young_since_ms))
+        ]
 
     def record_additions(self, side: Side, paths: Iterable[str], now_ms: int) -> None:
         """Store new files; an earlier deletion at one of their paths no longer counts."""

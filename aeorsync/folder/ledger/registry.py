@@ -183,7 +183,9 @@ class FolderRecord:
     def read(self) -> StatusRecord | None:
         """Return the stored status, or None if it is missing or unreadable."""
         try:
-            return msgspec.json.decode((self.folder / _STATUS_FILE).read_bytes(), type=StatusRecord)
+            return msgspec.json.decode(
+                (self.folder / _STATUS_FILE).read_bytes(), type=StatusRecord
+            )
         except msgspec.DecodeError:
             return None
         except OSError as error:
@@ -204,7 +206,10 @@ class FolderRecord:
         with (self.folder / _STATUS_FILE).open("r+b", buffering=0) as file:
             last = os.fstat(file.fileno())
             listed = MAX_LISTED
-            while len(data := _encode_truncated_status(status, listed)) > last.st_blocks * _STAT_BLOCK_SIZE:
+            while (
+                len(data := _encode_truncated_status(status, listed))
+                > last.st_blocks * _STAT_BLOCK_SIZE
+            ):
                 if not listed:
                     return False
                 listed //= 2
@@ -269,7 +274,9 @@ class FolderRegistry:
 
     def find_or_new(self, local: Path, url: str, path: str) -> FolderRecord:
         """Return the record of a folder for a server address, or a new record."""
-        found = (record for record, status in self.records_for(local, path) if status.has_address(url))
+        found = (
+            record for record, status in self.records_for(local, path) if status.has_address(url)
+        )
         return next(found, self.new_record(local, url, path))
 
     def new_record(self, local: Path, name: str, path: str) -> FolderRecord:
@@ -302,7 +309,11 @@ class FolderRegistry:
         for record, status in self.all():
             if record.folder == kept.folder or status.local != known.local:
                 continue
-            is_same = status.cluster == known.cluster if status.cluster else known.has_address(status.url)
+            is_same = (
+                status.cluster == known.cluster
+                if status.cluster
+                else known.has_address(status.url)
+            )
             if not record.ledger.exists() or (is_same and status.path == known.path):
                 with suppress(BusyError, OSError):
                     record.forget()
@@ -320,5 +331,7 @@ class FolderRegistry:
 
     def containing(self, path: Path) -> list[tuple[FolderRecord, StatusRecord]]:
         """Return the records of the folders that contain a path, innermost first."""
-        found = [(record, status) for record, status in self.all() if path.is_relative_to(status.local)]
+        found = [
+            (record, status) for record, status in self.all() if path.is_relative_to(status.local)
+        ]
         return sorted(found, key=lambda pair: -len(Path(pair[1].local).parts))

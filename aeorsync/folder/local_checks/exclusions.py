@@ -118,7 +118,9 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     size = root.file_size(path)
     with root.open_parent(path) as (folder, name):
         if size is None:
-            return folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER_FINGERPRINT
+            return (
+                folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER_FINGERPRINT
+            )
         data = folder.read_first_bytes(name, own_files.MAX_OUTPUT)
     if size and not data:  # it cannot be read
         return False
@@ -236,13 +238,19 @@ def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -
             unmark = shlex.join(["aeorsync", "private", "unmark", str(root.path / path)])
             problems.append(
                 _problem(
-                    path, ProblemReason.LOCAL_CHANGE, _PRIVATE_MESSAGE.format(local.printable(unmark))
+                    path,
+                    ProblemReason.LOCAL_CHANGE,
+                    _PRIVATE_MESSAGE.format(local.printable(unmark)),
                 )
             )
         elif kind == DISK:
             is_there = path in mounted or root.is_on_other_device(path)
             forget = forget_command(root.path)
-            text = _MOUNTED_MESSAGE if is_there else _UNMOUNTED_MESSAGE.format(local.printable(forget))
+            text = (
+                _MOUNTED_MESSAGE
+                if is_there
+                else _UNMOUNTED_MESSAGE.format(local.printable(forget))
+            )
             problems.append(_problem(path, ProblemReason.SPECIAL, text))
         elif root.fingerprint(path) is not None:
             problems.append(_own_data_problem(path, kind))

@@ -89,7 +89,9 @@ class PlaceholderDetector:
             ):
                 self._misencoded_names[folder] = names.list_misencoded_names(opened.handle)
         misencoded = self._misencoded_names[folder]
-        return bool(misencoded) and not misencoded.isdisjoint(names.legacy_encoded_spellings(local.name(path)))
+        return bool(misencoded) and not misencoded.isdisjoint(
+            names.legacy_encoded_spellings(local.name(path))
+        )
 
 
 def filter_local_changes(
@@ -115,7 +117,9 @@ def filter_local_changes(
             lost.add(path)
     for path in with_placeholder | lost:
         del local_changes[path]
-    returned = {path for path in recorded - with_placeholder - lost if root.fingerprint(path) is not None}
+    returned = {
+        path for path in recorded - with_placeholder - lost if root.fingerprint(path) is not None
+    }
     if with_placeholder - recorded or lost or returned:
         with ledger.transaction():
             ledger.journal.placeholders.remove(lost | returned)

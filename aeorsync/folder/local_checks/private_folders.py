@@ -65,7 +65,11 @@ class PrivateFolders:
         found = dict(self._listed)
         for key in self._state.glob(f"folders/*/{private_key.FILE}") if self._state else ():
             known = self._recorded.get(key.parent)
-            if one := known if known and known.folder_id else _read_recorded_folder(FolderRecord(key.parent)):
+            if (
+                one := known
+                if known and known.folder_id
+                else _read_recorded_folder(FolderRecord(key.parent))
+            ):
                 found[key.parent] = one
         self._recorded = found
 
@@ -94,12 +98,17 @@ class PrivateFolders:
         if not self._recorded:
             return False
         if isinstance(directory, Path):
-            with suppress(OSError), FileDescriptor(os.open(directory, _OPEN_DIRECTORY_FLAGS)) as handle:
+            with (
+                suppress(OSError),
+                FileDescriptor(os.open(directory, _OPEN_DIRECTORY_FLAGS)) as handle,
+            ):
                 return self._is_recorded(handle)
             return False
         folder_id = identity.read_folder_id(directory)
         return any(
-            one.folder_id == folder_id if one.folder_id else _is_same_directory(directory, one.local)
+            one.folder_id == folder_id
+            if one.folder_id
+            else _is_same_directory(directory, one.local)
             for one in self._recorded.values()
         )
 

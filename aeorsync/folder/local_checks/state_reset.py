@@ -209,7 +209,9 @@ async def adopt_outdated_files(
     original_paths = {path: path for path in files}
     for path in copies & files.keys():
         original_paths[path] = local.join(local.parent(path), original_of(local.name(path)))
-    contents, matching = await bridge.run(_compare_with_remote, context, files, original_paths, remote_states)
+    contents, matching = await bridge.run(
+        _compare_with_remote, context, files, original_paths, remote_states
+    )
     differing = {path: contents[path] for path in contents.keys() - matching}
     older = (matching & copies) | await _find_in_history(context, differing, original_paths)
     for path, one in contents.items():
@@ -345,7 +347,10 @@ def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
     name, *known = (ledger.journal.generation or "").split(" ")
     last = known[-1] if name == key else ""
     with root.open_directory() as top:
-        count = max(_generation_number(last), _generation_number(_read_generation(top.handle, key))) + 1
+        count = (
+            max(_generation_number(last), _generation_number(_read_generation(top.handle, key)))
+            + 1
+        )
         following = f"{count}-{randomness.token_hex(4)}"
         # After a crash between the two writes, both generations are accepted.
         ledger.journal.generation = f"{key} {last} {following}" if last else None
@@ -364,7 +369,9 @@ def _read_generation(folder: int, key: str) -> str:
     One machine may access a Linux disk directly while another sees it as a share without extended
     attributes. If the generation file exists, it therefore applies to both.
     """
-    return _read_generation_file(folder, key) or identity.read_attribute(folder, _GENERATION_ATTRIBUTE_PREFIX + key)
+    return _read_generation_file(folder, key) or identity.read_attribute(
+        folder, _GENERATION_ATTRIBUTE_PREFIX + key
+    )
 
 
 def _read_generation_file(folder: int, key: str) -> str:
@@ -375,7 +382,9 @@ def _write_generation(top: Directory, key: str, generation: str) -> bool:
     """Store the generation like `identity` stores the ID. Return False if that fails."""
     with suppress(OSError):
         has_file = bool(_read_generation_file(top.handle, key))
-        if has_file or not identity.write_attribute(top, _GENERATION_ATTRIBUTE_PREFIX + key, generation):
+        if has_file or not identity.write_attribute(
+            top, _GENERATION_ATTRIBUTE_PREFIX + key, generation
+        ):
             identity.write_file(top, _GENERATION_FILE_PREFIX + key, generation, rename.replace)
         top.sync()
     return _read_generation(top.handle, key) == generation

@@ -79,7 +79,8 @@ class RestorePass(msgspec.Struct, frozen=True):
 
     Attributes:
         path: What is restored, relative to the folder; empty for all of it.
-        unrestorable: Paths that stay as they are on the disk, since the server cannot restore them.
+        unrestorable: Paths that stay as they are on the disk, since the server cannot restore
+            them.
     """
 
     step: RestoreStep

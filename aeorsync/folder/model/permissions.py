@@ -28,7 +28,8 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     Attributes:
         shared: The restricted bits on the server.
-        local: The restricted bits on disk. Until `confirmed_on_disk`, None means those of a new copy.
+        local: The restricted bits on disk. Until `confirmed_on_disk`, None means those of a new
+            copy.
     """
 
     shared: int

@@ -172,7 +172,9 @@ class RemoteState(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def state(self) -> State:
         """The state that `core.reconcile` compares."""
-        return local.comparable_state(self.kind, self.content, self.mtime_ns, executable=self.executable)
+        return local.comparable_state(
+            self.kind, self.content, self.mtime_ns, executable=self.executable
+        )
 
     def to_synced_state(self, fingerprint: Fingerprint, content: Content | None) -> SyncedState:
         """Return the synced state, given the local fingerprint and the content if it was read."""

@@ -47,7 +47,8 @@ class Download(NamedTuple):
     def granted_bits(self) -> int:
         """The read permission bits that were granted since the path was last synced."""
         return gained_read_bits(
-            self.synced.permissions if self.synced else None, self.remote.synced_permissions(self.synced)
+            self.synced.permissions if self.synced else None,
+            self.remote.synced_permissions(self.synced),
         )
 
 
@@ -121,7 +122,10 @@ class Upload(NamedTuple):
     @property
     def widens_access(self) -> bool:
         """Whether the upload lets additional users read the file."""
-        return gained_read_bits(self.synced.permissions if self.synced else None, self.permissions) != 0
+        return (
+            gained_read_bits(self.synced.permissions if self.synced else None, self.permissions)
+            != 0
+        )
 
     def with_content(self, content: Content | None) -> "Upload":
         """Return this step with the content that has been read, if any."""
@@ -152,7 +156,7 @@ class DeleteRemote(NamedTuple):
         return self.synced.kind
 
 
-class EditCopy(NamedTuple):
+class ConflictCopyEdit(NamedTuple):
     """Handle a conflict copy that was edited, or deleted (``change.fingerprint`` is None)."""
 
     path: str
@@ -221,7 +225,7 @@ class Plan(msgspec.Struct):
     remote_deletes: list[DeleteRemote] = msgspec.field(default_factory=list)
     state_updates: dict[str, SyncedState | None] = msgspec.field(default_factory=dict)
     conflict_updates: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
-    copy_edits: list[EditCopy] = msgspec.field(default_factory=list)
+    copy_edits: list[ConflictCopyEdit] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
 
     def find_moves(self) -> dict[str, DeleteRemote]:

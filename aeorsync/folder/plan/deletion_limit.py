@@ -285,7 +285,9 @@ class DeletionGuard:
         """Return the moved and regenerable files. Set ``births`` and ``total`` of the decision."""
         side = decision.side
         moves = self._planned_moves(side, deleted)
-        decision.births = {new: self._ledger.recent.first_added_ms(old) for old, new in moves.items()}
+        decision.births = {
+            new: self._ledger.recent.first_added_ms(old) for old, new in moves.items()
+        }
         regenerable = set[str]()
         if self._options.max_delete.number:
             paths, written = deleted.keys() - moves.keys(), self._planned_writes(side)
@@ -442,7 +444,9 @@ class DeletionGuard:
         if hold is None or hold.is_restored or not held:
             return False
         recent = self._ledger.recent
-        additions = filter(None, (recent.find_addition(step.path) for step in self._plan.local_deletes))
+        additions = filter(
+            None, (recent.find_addition(step.path) for step in self._plan.local_deletes)
+        )
         since = hold.before_ms - BURST_MS
         if any(one.side == Side.REMOTE.value and one.added_ms >= since for one in additions):
             return True

@@ -35,10 +35,10 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState, is_folder
 from aeorsync.folder.model.steps import (
+    ConflictCopyEdit,
     DeleteLocal,
     DeleteRemote,
     Download,
-    EditCopy,
     Plan,
     Upload,
 )
@@ -186,7 +186,9 @@ class Planner:
 
     def _discard_version(self, path: str, loser: LosingVersion, fingerprint: Fingerprint) -> None:
         self._plan.copy_edits.append(
-            EditCopy(path, LocalChange(path, None), loser.to_conflict_copy(path, fingerprint))
+            ConflictCopyEdit(
+                path, LocalChange(path, None), loser.to_conflict_copy(path, fingerprint)
+            )
         )
 
     def _choose_git_bookkeeping(self) -> None:
@@ -206,7 +208,7 @@ class Planner:
 
     def add_copy(self, change: LocalChange, copy: ConflictCopy) -> None:
         """Plan what to do about a conflict copy that was edited or deleted."""
-        self._plan.copy_edits.append(EditCopy(copy.path, change, copy))
+        self._plan.copy_edits.append(ConflictCopyEdit(copy.path, change, copy))
         may_delete = self._policy.direction is not Direction.PULL and self._policy.delete_remote
         if change.fingerprint is None and may_delete:
             self._deleted.add((copy.path, copy.version))

@@ -52,7 +52,9 @@ def find_moves(
         if content in arriving or content == NO_BYTES:
             return arriving.get(content)
         copies = (path for path, _ in ledger.find_by_content(content, _MAX_COPIES))
-        return next((x for x in copies if x not in changing and ledger.recent.find_addition(x)), None)
+        return next(
+            (x for x in copies if x not in changing and ledger.recent.find_addition(x)), None
+        )
 
     return {path: new for path, content in deleted.items() if (new := new_path(content))}
 

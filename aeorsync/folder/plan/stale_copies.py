@@ -424,4 +424,6 @@ def _is_leaf(change: LocalChange | None) -> bool:
 def _synced_state(change: LocalChange) -> SyncedState:
     if change.content is not None:
         return unversioned_state(change, change.content)
-    return SyncedState(change.fingerprint or FOLDER_FINGERPRINT, change.mtime_ns, change.target.encode())
+    return SyncedState(
+        change.fingerprint or FOLDER_FINGERPRINT, change.mtime_ns, change.target.encode()
+    )

@@ -46,7 +46,13 @@ from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.local import FOLDER_FINGERPRINT, ConflictCopy, Fingerprint, LocalChange, SyncedState
+from aeorsync.folder.model.local import (
+    FOLDER_FINGERPRINT,
+    ConflictCopy,
+    Fingerprint,
+    LocalChange,
+    SyncedState,
+)
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import FILE_NAME, Ignore
 from aeorsync.folder.scan.listing import GONE, Listing, StatFields
@@ -392,7 +398,9 @@ class DirectoryComparison:
 
     def run_some(self, found: Listing, names: AbstractSet[str]) -> Iterator[LocalChange]:
         """Yield the changes among some entries. ``found`` lists those that exist."""
-        known = {row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)}
+        known = {
+            row[0]: row[1:] for row in self._ledger.fingerprints_by_name(self._folder.path, names)
+        }
         yield from self._others(found.others, found.stats or [], known)
         yield from self._folders(found.folders, known)
         yield from self._scan_removed_entries(known)
@@ -532,7 +540,9 @@ class DirectoryComparison:
                 name, ProblemReason.NAME, f"is left out with all that is in it: {name_error}"
             )
             return
-        yield self._note_change(LocalChange(path, FOLDER_FINGERPRINT, self._ledger.synced_state(path)))
+        yield self._note_change(
+            LocalChange(path, FOLDER_FINGERPRINT, self._ledger.synced_state(path))
+        )
 
     def _scan_removed_entries(self, known: Known) -> Iterator[LocalChange]:
         for name, row in known.items():
@@ -567,7 +577,9 @@ class DirectoryComparison:
     def _gone_below(self, path: str) -> Iterator[LocalChange]:
         """Yield the synced paths below a deleted directory, and drop those now ignored."""
         ledger, ignored = self._ledger, list[str]()
-        for folder, entries in groupby(ledger.synced_below(path), lambda one: local.parent(one[0])):
+        for folder, entries in groupby(
+            ledger.synced_below(path), lambda one: local.parent(one[0])
+        ):
             includes = self._inclusion_test(folder)
             for below, synced in entries:
                 if includes(local.name(below), synced.kind is Kind.DIRECTORY):

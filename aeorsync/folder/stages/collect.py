@@ -216,7 +216,9 @@ class ChangeCollector:
         ):
             return True
         # Paths that are synced again are listed again, and a partial scan may miss them.
-        needs_all = self._needs_listing or report.is_listing or bool(ledger.journal.remote_root_gone)
+        needs_all = (
+            self._needs_listing or report.is_listing or bool(ledger.journal.remote_root_gone)
+        )
         return bool(found) or self._has_lost_placeholders or (needs_all and paths is not None)
 
     def _run_scan(self) -> LocalScan:

@@ -47,7 +47,13 @@ from aeorsync.folder.disk.file_content import (
 )
 from aeorsync.folder.disk.root import DiskError, translate_disk_errors
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import CHUNK_REFERENCE, ChunkRange, Content, SyncedState, chunk_ranges
+from aeorsync.folder.model.local import (
+    CHUNK_REFERENCE,
+    ChunkRange,
+    Content,
+    SyncedState,
+    chunk_ranges,
+)
 from aeorsync.folder.model.steps import Upload
 from aeorsync.folder.scan.scan import is_untouched
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES

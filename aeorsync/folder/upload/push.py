@@ -66,7 +66,7 @@ from aeorsync.folder.model.events import (
     Side,
     Uploaded,
 )
-from aeorsync.folder.model.local import chunk_ids, ancestor_folders, path_and_ancestors
+from aeorsync.folder.model.local import ancestor_folders, chunk_ids, path_and_ancestors
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
@@ -211,7 +211,9 @@ class _Push:
     def _known_cursor(self) -> str | None:
         """Return the cursor, if the server has only our next commits to report on these paths."""
         ledger = self._context.ledger
-        if ledger.journal.unconfirmed_commits or not self._paths.isdisjoint(ledger.conflicted_paths()):
+        if ledger.journal.unconfirmed_commits or not self._paths.isdisjoint(
+            ledger.conflicted_paths()
+        ):
             # A later cursor would skip the report of a commit that got no response.
             return None
         return ledger.journal.cursor

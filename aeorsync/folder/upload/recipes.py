@@ -68,7 +68,10 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
             continue
         if synced is None and content.size >= MIN_LOCAL_COPY_SIZE:
             synced = next(
-                (duplicate for _, duplicate in context.ledger.find_by_content(content.hash, limit=1)),
+                (
+                    duplicate
+                    for _, duplicate in context.ledger.find_by_content(content.hash, limit=1)
+                ),
                 None,
             )
         own = chunk_ids(content.chunks)

@@ -31,7 +31,9 @@ def file(data: bytes = b"bytes") -> SyncedState:
 
 def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
     link = SyncedState(Fingerprint(Kind.SYMLINK, 3, 4), 4, b"target", b"", '"e"', "v")
-    ledger.record_synced([("a", SyncedState(FOLDER_FINGERPRINT)), ("a/file", file()), ("a/link", link)])
+    ledger.record_synced(
+        [("a", SyncedState(FOLDER_FINGERPRINT)), ("a/file", file()), ("a/link", link)]
+    )
     ledger.close()
     with Ledger(ledger.path) as again:
         assert again.synced_state("a/file") == file()
@@ -47,7 +49,14 @@ def test_paths_below_a_directory_exclude_siblings_with_the_same_prefix(ledger: L
     ledger.record_synced((path, file()) for path in paths)
     assert [path for path, _ in ledger.synced_below("a")] == ["a/b", "a/b/c"]
     ledger.forget_below("a")
-    assert [path for path, _ in ledger.synced_below()] == ["a b", "a-", "a0", "a b/c", "a-/c", "a0/c"]
+    assert [path for path, _ in ledger.synced_below()] == [
+        "a b",
+        "a-",
+        "a0",
+        "a b/c",
+        "a-/c",
+        "a0/c",
+    ]
 
 
 def test_a_transaction_is_atomic(ledger: Ledger) -> None:
@@ -157,6 +166,8 @@ def test_missing_lock_support_is_not_reported_as_another_process(
 def test_the_ledger_needs_no_returning_clause_which_sqlite_3_34_lacks(ledger: Ledger) -> None:
     statements: list[str] = []
     ledger._db.set_trace_callback(statements.append)
-    ledger.record_synced([("one/x", SyncedState(FOLDER_FINGERPRINT)), ("two/y", SyncedState(FOLDER_FINGERPRINT))])
+    ledger.record_synced(
+        [("one/x", SyncedState(FOLDER_FINGERPRINT)), ("two/y", SyncedState(FOLDER_FINGERPRINT))]
+    )
     assert [path for path, _ in ledger.synced_below()] == ["one/x", "two/y"]
     assert not [text for text in statements if "RETURNING" in text.upper()]

@@ -244,7 +244,9 @@ def test_a_commit_of_a_symlink_and_a_file_at_one_path_records_the_symlink() -> N
         files=[Committed(path="/f", version="theirs")],
         links=[Committed(path="/f", version="ours")],
     )
-    agreed = synced_states_after_commit([sent], reply, RemoteScope.from_path("/"), is_racy=False)["f"]
+    agreed = synced_states_after_commit([sent], reply, RemoteScope.from_path("/"), is_racy=False)[
+        "f"
+    ]
     assert agreed is not None
     assert agreed.version == "ours"
 
