@@ -308,7 +308,7 @@ def test_accept_reports_mistakes_before_the_code_is_used_up(
     assert "rivr is not a valid code word. Did you mean river?" in said
     (laptop.home / "file").write_text("x")
     laptop.run("accept", nas.url, text, str(laptop.home / "file"), code=Exit.USAGE)
-    for left in ("Two more tries", "One more try", "This code has ended"):
+    for left in ("Two more tries", "One more try", "This code has expired"):
         assert left in laptop.run("accept", nas.url, other, code=Exit.NODE_REFUSED)
     assert "This code has ended" in laptop.run("accept", nas.url, text, code=Exit.NODE_REFUSED)
     gone = f"127.0.0.1:{free_port()}"
