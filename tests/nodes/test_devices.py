@@ -310,7 +310,7 @@ def test_accept_reports_mistakes_before_the_code_is_used_up(
     laptop.run("accept", nas.url, text, str(laptop.home / "file"), code=Exit.USAGE)
     for left in ("Two more tries", "One more try", "This code has expired"):
         assert left in laptop.run("accept", nas.url, other, code=Exit.NODE_REFUSED)
-    assert "This code has ended" in laptop.run("accept", nas.url, text, code=Exit.NODE_REFUSED)
+    assert "This code has expired" in laptop.run("accept", nas.url, text, code=Exit.NODE_REFUSED)
     gone = f"127.0.0.1:{free_port()}"
     said = laptop.run("accept", gone, text, code=Exit.NODE_UNREACHABLE)
     assert f"No response from {gone}" in said
