@@ -242,7 +242,7 @@ def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
         moved = Place(node, f"{url}/old", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
         assert "it redirects to https://localhost" in " ".join(moved.stderr.split())
         paged = Place(node, f"{url}/page", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
-        assert "answered with a web page" in " ".join(paged.stderr.split())
+        assert "responded with a web page" in " ".join(paged.stderr.split())
         assert "<html" not in refused.stderr + moved.stderr + paged.stderr
 
 
