@@ -207,7 +207,7 @@ def test_other_server_at_an_old_peer_address_is_not_synced_with(
     with NodeProcess(tmp_path / "other", port=was[0]) as other, web_page(was[1]):
         other.put("/other-cluster", b"1")
         wait_until(lambda: "401" in a.link(b)["reason"], SOON_S)
-        wait_until(lambda: "answered 501" in a.link(c)["reason"], SOON_S)
+        wait_until(lambda: "responded with 501" in a.link(c)["reason"], SOON_S)
         b.port, c.port = free_port(), free_port()
         b.flags = c.flags = ()
         start(b, c)
