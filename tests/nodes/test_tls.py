@@ -69,7 +69,7 @@ def test_join_rejects_an_untrusted_certificate_and_leaves_no_folder(
     first: NodeProcess, tmp_path: Path
 ) -> None:
     flags = ("--cluster-ca", str(Authority(tmp_path, "others").file), *first.joining)
-    assert "not trusted here" in refused_start(Exit.TLS, tmp_path / "b", *flags)
+    assert "untrusted certificate authority" in refused_start(Exit.TLS, tmp_path / "b", *flags)
     assert not (tmp_path / "b").exists()
 
 
