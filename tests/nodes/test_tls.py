@@ -90,7 +90,7 @@ def test_peer_connection_reports_why_a_certificate_is_invalid(
     faults = {
         "has expired": ours.issue(HERE, timedelta(-1)),
         "for another host": ours.issue("elsewhere.example"),
-        "authority that is not trusted here": Authority(tmp_path, "others").issue(HERE),
+        "untrusted certificate authority": Authority(tmp_path, "others").issue(HERE),
     }
     with believing(tmp_path / "asker", ours) as asker:
         for words, flags in faults.items():
