@@ -96,7 +96,7 @@ def test_peer_connection_reports_why_a_certificate_is_invalid(
         for words, flags in faults.items():
             with NodeProcess(tmp_path / words, *flags) as wrong:
                 reason = reason_of(asker, wrong.url)
-            assert reason.startswith(f"{wrong.url} shows a certificate")
+            assert reason.startswith(f"{wrong.url} presents a certificate")
             assert words in reason
 
 
