@@ -103,9 +103,9 @@ def test_peer_connection_reports_why_a_certificate_is_invalid(
 def test_unknown_certificate_authority_and_wrong_scheme_are_explained(
     first: NodeProcess, node: NodeProcess
 ) -> None:
-    assert "not trusted here; give that authority by --cluster-ca" in reason_of(node, first.url)
-    assert "begins with https://" in reason_of(node, first.url.replace("https", "http"))
-    assert "begins with http://" in reason_of(node, node.url.replace("http", "https"))
+    assert "pass that authority's certificate with --cluster-ca" in reason_of(node, first.url)
+    assert "must begin with https://" in reason_of(node, first.url.replace("https", "http"))
+    assert "must begin with http://" in reason_of(node, node.url.replace("http", "https"))
 
 
 # --tls auto
