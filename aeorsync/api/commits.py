@@ -89,7 +89,7 @@ _LIST_HEADS = {b"\xdc": 3, b"\xdd": 5}
 """The first byte of a msgpack array, and the offset at which its length field ends."""
 _decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
 _HEADS = 64
-"""Chunks read at a time to find media types."""
+"""Number of chunks that are read at a time to detect media types."""
 
 routes = Routes()
 
@@ -196,9 +196,9 @@ class CommitChunks:
     whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
     # Chunks whose first bytes decide the media type of a file.
     heads: set[bytes] = field(default_factory=set)
-    # Content hash of those in ``whole`` that arrived.
+    # Content hashes of the ``single_chunk_files`` that have arrived.
     hashes: dict[bytes, bytes] = field(default_factory=dict)
-    # Media type of those in ``heads`` that arrived.
+    # Media types of the ``first_chunks`` that have arrived.
     kinds: dict[bytes, str] = field(default_factory=dict)
     awaited: set[bytes] = field(default_factory=set)  # chunks that have not arrived
 

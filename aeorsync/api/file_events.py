@@ -276,8 +276,8 @@ def read_past(
 ) -> Generator[bytes, None, None]:
     """Yield the client's events up to a feed row, newest first. Blocking.
 
-    Each path produces one event, with the time of its last change. ``choose`` returns an event as
-    the client receives it, or None.
+    Each path produces one event, with the time of its last change. ``filter_event`` returns an
+    event as the client receives it, or None.
     """
     seen: set[bytes] = set()
     with repository.view() as view:

@@ -309,7 +309,7 @@ def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
 
 
 async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoked]:
-    """Revoke a key that the caller may revoke, and with ``with_made`` its descendants.
+    """Revoke a key that the caller may revoke, and optionally its descendants.
 
     Raises:
         ConflictError: The key is stored in an identity file.

@@ -50,7 +50,7 @@ def wants_frames(request: Request) -> bool:
 
 
 def wanted_encoding(request: Request) -> Encoding:
-    """Return the compression that the client asks for."""
+    """Return the compression that the client requests."""
     return accepted(request.headers.get("accept-encoding"))
 
 
@@ -100,8 +100,8 @@ class ChunkReceiver:
         self._size = 0
         self._storing: asyncio.Task[None] | None = None
         self._storing_size = 0
-        self.created = 0  # chunks that were not here before
-        self.exists = 0  # chunks that were here before, or came twice
+        self.created = 0  # chunks that this node did not have before
+        self.exists = 0  # chunks that this node already had, or that arrived twice
 
     async def take(self, frames: Sequence[Frame]) -> None:
         """Buffer CHUNK and END frames, and store the chunks once there are enough."""

@@ -1,18 +1,18 @@
-"""Decides the media type of an uploaded file.
+"""Determines the media type of an uploaded file.
 
-The first rule that fits decides:
+The first matching rule applies:
 
-    the client states a specific type    that type
-    the name has a known ending          the type in our table; tables of the system are not read
+    the client declares a specific type  that type
+    the name has a known extension       the type in our table; tables of the system are not read
     the first bytes are UTF-8, no NUL    text/plain
     anything else                        application/octet-stream
 
-Some types are not specific, because programs state them for any file:
+Some types are not specific, because programs declare them for any file:
 
     none, application/octet-stream       most programs
     application/x-www-form-urlencoded    curl -d, Ruby, axios
     text/plain;charset=UTF-8             web pages and .NET, for every string: the file is text,
-                                         and its name may tell the kind of text
+                                         and its name may indicate the kind of text
 """
 
 import codecs

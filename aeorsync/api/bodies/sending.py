@@ -1,8 +1,8 @@
 """Sends large responses in bounded memory, fetching missing chunks from peers.
 
-    `FileResponse`     a file, a byte range, or another body of known length
-    `stream_in_threads`         a blocking generator that reads files with `GeneratedBody`
-    `with_recovery`    any other code that reads chunks
+    `FileResponse`         a file, a byte range, or another body of known length
+    `stream_in_threads`    a blocking generator that reads files with `BlockingFileReader`
+    `with_recovery`        any other code that reads chunks
 
 Threads read and verify the chunks. If the server supports it (`runtime.socket_writer`), the same
 thread also writes to the socket. Otherwise the event loop sends one batch at a time.
@@ -121,7 +121,7 @@ class ResumableReader:
 
 
 class Batch:
-    """Joins pieces to one batch; see `ByteSink`."""
+    """A `ByteSink` that joins pieces into one batch."""
 
     def __init__(self, least: int) -> None:
         self._least = least
@@ -218,7 +218,7 @@ async def _wait_for_disconnect(receive: Receive) -> None:
 
 
 class GeneratedBody:
-    """Reads files for blocking generators; has to be created in the event loop of the node."""
+    """Reads files for blocking generators. Must be created on the node's event loop."""
 
     def __init__(self, node: Node) -> None:
         self._node = node

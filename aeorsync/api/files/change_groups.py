@@ -46,9 +46,9 @@ class Extent(NamedTuple):
 async def in_groups(
     call: Call, changes: Mapping[str, Extent], make: Callable[[Call, list[str]], Awaitable[None]]
 ) -> None:
-    """Call ``make`` with the labels of each group in order. It must commit the group.
+    """Call ``commit_group`` with the labels of each group in order.
 
-    ``make`` receives a call whose memory is released after the group.
+    ``commit_group`` receives a call whose memory is released after the group.
     """
     labels, extents = list(changes), list(changes.values())
     while labels:

@@ -317,7 +317,7 @@ def _relative_path(folder: TreePath, path: TreePath) -> str:
 def _rows(
     view: View, folder: TreePath, options: Options, start: bytes = b"", most: int | None = None
 ) -> Iterator[Child]:
-    """Yield the rows after a key in tree order, reading at most ``most`` (`limit_rows`)."""
+    """Yield the rows after a key in tree order, up to ``max_rows`` (`limit_rows`)."""
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
@@ -488,7 +488,7 @@ class LongListing(Response):
         self._share = share
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Gather the keys, then send the page."""
+        """Collect the sort keys, then send the page."""
         self._share.reserve(_SENDING)
         # A cancelled walk may already have opened its view.
         with closing(_HeldView(self._node.tree)) as held:

@@ -99,7 +99,7 @@ class FeedPositions:
         return self._encrypt(purpose, _encode(position), _PADDING)
 
     def decrypt_value(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
-        """Decrypt a value that `encrypt_value` encrypted for this purpose. Return None if it is invalid."""
+        """Decrypt a result of `encrypt_value` for this purpose. Return None if it is invalid."""
         return _decode(self._decrypt(purpose, text), shape)
 
     def _encrypt(self, purpose: bytes, data: bytes, block: int) -> str:
