@@ -141,7 +141,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     with_descendants = Query.from_call(call).flag("with_made")
     key_id = id_of(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
-    return await revoke(call, key_id, with_made=with_descendants)
+    return await revoke(call, key_id, with_descendants=with_descendants)
 
 
 @routes.add(
@@ -217,7 +217,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
-    return await revoke(call, id_of(call, "key_id"), with_made=with_descendants)
+    return await revoke(call, id_of(call, "key_id"), with_descendants=with_descendants)
 
 
 @routes.add(
@@ -308,7 +308,7 @@ def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
     return user_id
 
 
-async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoked]:
+async def revoke(call: Call, key_id: UUID, *, with_descendants: bool) -> Json[KeyRevoked]:
     """Revoke a key that the caller may revoke, and optionally its descendants.
 
     Raises:
@@ -318,7 +318,7 @@ async def revoke(call: Call, key_id: UUID, *, with_made: bool) -> Json[KeyRevoke
     if await bridge.run(accounts.by_id, key_id) is None:
         raise no_key()
     return await call.commit(
-        lambda by: accounts.revoke([key_id], by, with_made=with_made),
+        lambda by: accounts.revoke([key_id], by, with_made=with_descendants),
         lambda ids: json_response(
             KeyRevoked(revoked=True, key_id=key_id, others=len(ids - {key_id}))
         ),
