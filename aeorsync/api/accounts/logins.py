@@ -84,11 +84,11 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
         raise refresh_tokens.invalid_token_error()
     successor = refresh_tokens.successor(token, node.seal_secret)
     rotating = node.accounts.chains.rotate(token, successor, record.expires_at)
-    following = await bridge.await_result(rotating)
-    if following is None:
+    next_token = await bridge.await_result(rotating)
+    if next_token is None:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.invalid_token_error()
-    return _token_response(call, record, following)
+    return _token_response(call, record, next_token)
 
 
 def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord | None:
@@ -101,19 +101,19 @@ def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord |
 
 
 def _token_response(
-    call: Call, record: KeyRecord, following: RefreshToken | None
+    call: Call, record: KeyRecord, next_token: RefreshToken | None
 ) -> Json[TokenReply]:
     """Return a token that expires no later than its key, and the next refresh token."""
     node = call.node
     now_ms = node.wall.now_ms()
-    life = min(node.jwt_expiry, max(1, (record.expires_at - now_ms) // 1000))
+    lifetime = min(node.jwt_expiry, max(1, (record.expires_at - now_ms) // 1000))
     token = tokens.mint(
         node.signing_key,
         record.user_id,
         issued=now_ms // 1000,
-        expires=now_ms // 1000 + life,
+        expires=now_ms // 1000 + lifetime,
         key_id=record.key_id,
-        chain=None if following is None else refresh_tokens.mark(following.name),
+        chain=None if next_token is None else refresh_tokens.mark(next_token.name),
     )
-    text = UNSET if following is None else following.text
-    return json_response(TokenReply(token, life, text), headers=NO_STORE)
+    text = UNSET if next_token is None else next_token.text
+    return json_response(TokenReply(token, lifetime, text), headers=NO_STORE)
