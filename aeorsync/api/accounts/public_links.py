@@ -249,10 +249,10 @@ def link_item(
 
 def link_state(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> State:
     """Return the state of a link in a view of the tree."""
-    is_spent = link.downloads is not None and use.downloads >= link.downloads
-    if not record.usable(node.wall.now_ms()) or is_spent or not node.accounts.has_user(record):
+    is_used_up = link.downloads is not None and use.downloads >= link.downloads
+    if not record.usable(node.wall.now_ms()) or is_used_up or not node.accounts.has_user(record):
         return "ended"
     path = TreePath(link.path)
     visible = view.sight(path)
-    is_here = visible is not None or view.is_folder(path)
-    return "open" if is_here and is_shared_item(link, visible) else "resting"
+    exists = visible is not None or view.is_folder(path)
+    return "open" if exists and is_shared_item(link, visible) else "resting"
