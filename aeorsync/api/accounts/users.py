@@ -139,8 +139,8 @@ def _user_reply(user: UserRecord, others: list[UserRecord]) -> UserReply:
 
 def _replies(node: Node) -> list[UserReply]:
     users = node.accounts.users.all()
-    doubles = duplicates(users)
+    duplicate_ids = duplicates(users)
     return [
-        UserReply(**msgspec.structs.asdict(user), is_duplicate=user.user_id in doubles)
+        UserReply(**msgspec.structs.asdict(user), is_duplicate=user.user_id in duplicate_ids)
         for user in users
     ]
