@@ -215,13 +215,13 @@ class App:
         scope["recheck"] = check
         scope["path_prefix"] = match.prefix
         scope["path_params"] = match.segments
-        share = stack.enter_context(
+        memory = stack.enter_context(
             node.limits.budget.new_reservation(_PEERS if caller.is_peer else caller.quota_account)
         )
         lending = scope.get("extensions", {}).get(long_body.EXTENSION, nullcontext)
-        stack.enter_context(lending(share))
+        stack.enter_context(lending(memory))
         fields = [one for one in scope["headers"] if one[0] in match.endpoint.header_names]
-        return Call(Request({**scope, "headers": fields}, receive), node, caller, share)
+        return Call(Request({**scope, "headers": fields}, receive), node, caller, memory)
 
     def _find_endpoint(self, scope: Scope) -> Endpoint | None:
         try:
@@ -247,11 +247,11 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
     idempotency = IdempotentRequest(call.node, call.caller.owner, scope, header_names)
     if refusal is not None and endpoint.takes_bytes and not await idempotency.may_have_run():
         raise ReadOnlyError(refusal)  # reject before the file is uploaded
-    async with consistency.write_consistency(call, endpoint, idempotency) as confirmation:
+    async with consistency.write_consistency(call, endpoint, idempotency) as acknowledgment:
         intent = Intent(
             author=call.caller.author_mark,
             refusal=lambda path: refusal or call.node.member.write_refusal_at(path),
-            witness=confirmation.writer,
+            witness=acknowledgment.writer,
             is_alike=lambda: not call.node.repository.policies.table.has_writers,
         )
         try:
@@ -261,11 +261,11 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             await idempotency.store_response(response)
         except (
             AlreadyExecutedError
-        ) as before:  # raised by the handler, once it has the whole request
-            response = await confirmation.replay_response(before)
+        ) as already_executed:  # raised by the handler, once it has the whole request
+            response = await acknowledgment.replay_response(already_executed)
         finally:
             idempotency.finish()
-        return await confirmation.wait_for_acks(response)
+        return await acknowledgment.wait_for_acks(response)
 
 
 async def _handle(call: Call, endpoint: Endpoint) -> Response:
