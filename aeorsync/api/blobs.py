@@ -133,15 +133,15 @@ async def check(call: Call) -> Json[CheckReply] | Response:
     """
     permissions.require_login(call)
     caller, node = call.caller, call.node
-    with node.limits.budget.new_reservation(caller.quota_account) as share:
-        body = await call.bytes(limits.MAX_BLOBS_JSON, share.reserve)
+    with node.limits.budget.new_reservation(caller.quota_account) as memory:
+        body = await call.bytes(limits.MAX_BLOBS_JSON, memory.reserve)
         if call.request.headers.get("content-type", "").startswith(IDS_TYPE):
-            share.reserve(2 * len(body))  # each parsed id is a separate object
+            memory.reserve(2 * len(body))  # each parsed id is a separate object
             ids = list(dict.fromkeys(await bridge.run(parse_ids, body)))
             held = await _pin_chunks(call, set(ids))
             needed = b"".join(name for name in ids if name not in held)
             return Response(needed, media_type=IDS_TYPE)
-        share.reserve_for_json(body)
+        memory.reserve_for_json(body)
         names = await bridge.run(_requested_hashes, call, body)
         held = await _pin_chunks(call, set(names.values()))
         have = [text for text, name in names.items() if name in held]
@@ -170,12 +170,12 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     name = parse_hash(call.request.path_params["hash"])
     data = await _small_body(call)
     chunk = StoredChunk(name, 0, len(data), data)
-    taken = await bridge.run(_store, call, chunk)
+    result = await bridge.run(_store, call, chunk)
     before = await call.node.files.chunk_access.record_uploads(
         call.caller.owner, call.caller.access, [name]
     )
     # A caller with rules must not learn which chunks others have uploaded.
-    is_new = taken.created if call.caller.access.is_everything else not before
+    is_new = result.created if call.caller.access.is_everything else not before
     if is_new:
         return json_response(StoredReply("created", name.hex()), 201)
     return json_response(StoredReply("exists", name.hex()))
@@ -186,20 +186,20 @@ async def _small_body(call: Call) -> bytes:
         return await call.bytes(limits.MAX_CHUNK)
     except TooLargeError as error:
         text = call.request.headers.get("content-length", "")
-        refusal = BadRequestError(f"a chunk has at most {limits.MAX_CHUNK} bytes")
-        refusal.details["max"] = limits.MAX_CHUNK
-        refusal.details["got"] = int(text) if text.isdecimal() else limits.MAX_CHUNK + 1
-        raise refusal from error
+        too_large = BadRequestError(f"a chunk has at most {limits.MAX_CHUNK} bytes")
+        too_large.details["max"] = limits.MAX_CHUNK
+        too_large.details["got"] = int(text) if text.isdecimal() else limits.MAX_CHUNK + 1
+        raise too_large from error
 
 
 def _store(call: Call, chunk: StoredChunk) -> Taken:
     repository = call.node.repository
     try:
-        taken = repository.take_in([chunk])
+        result = repository.take_in([chunk])
     except CorruptError as error:
         raise chunk_mismatch_error(chunk, error) from error
     repository.flush()
-    return taken
+    return result
 
 
 @routes.add(
@@ -219,15 +219,15 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     """Upload multiple chunks."""
     permissions.require_writer(call)
     query = Query.from_call(call)
-    coming = call.request.headers.get(COMING, "")
-    if coming.isdecimal() and len(coming) <= _DIGITS:
-        await bridge.run(call.node.repository.store.disk_space.require, int(coming))
+    announced = call.request.headers.get(COMING, "")
+    if announced.isdecimal() and len(announced) <= _DIGITS:
+        await bridge.run(call.node.repository.store.disk_space.require, int(announced))
     # Another process may get the request that commits them.
     flushes = not query.flag("volatile") or call.node.repository.store.is_shared
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        async with ChunkReceiver(call, share, flushes=flushes) as receiver:
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        async with ChunkReceiver(call, memory, flushes=flushes) as receiver:
             is_first = True
-            async for frames in read_frames(call, share, CHUNK_FRAME):
+            async for frames in read_frames(call, memory, CHUNK_FRAME):
                 if is_first and frames[0].kind is not Kind.HEADER:
                     raise BadRequestError("the chunks have no header")
                 await receiver.take(frames[1:] if is_first else frames)
@@ -253,8 +253,8 @@ async def get(call: Call) -> Response:
     name = parse_hash(call.request.path_params["hash"])
     node, access = call.node, call.caller.access
     headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
-    is_shown = bool(await node.files.chunk_access.filter_readable(access, [name]))
-    if is_shown and await bridge.run(_should_be_here, node, name):
+    is_readable = bool(await node.files.chunk_access.filter_readable(access, [name]))
+    if is_readable and await bridge.run(_should_be_here, node, name):
         with suppress(LostChunkError):
             data = await with_recovery(node, node.repository.plain_chunk, name)
             return Response(bytes(data), headers=headers, media_type=media_types.UNKNOWN)
@@ -296,8 +296,8 @@ def _should_be_here(node: Node, name: bytes) -> bool:
 async def describe_parts(call: Call) -> Response:
     """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, share.reserve)
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        body = await call.bytes(MAX_DESCRIBED * HASH_SIZE, memory.reserve)
     names = parse_ids(body)
     allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, names)
     shown = [name for name in dict.fromkeys(names) if name in allowed]
@@ -342,19 +342,19 @@ def plain_chunks(
 async def follow_recipes(call: Call) -> Json[RecipesReply]:
     """Build new chunks from stored chunks and recipes."""
     permissions.require_writer(call)
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        body = await call.bytes(limits.MAX_RECIPES, share.reserve)
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        body = await call.bytes(limits.MAX_RECIPES, memory.reserve)
         wanted = await bridge.run(_read_recipes, body)
         bases = {base for recipe in wanted for base in recipe.bases}
         allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, bases)
         refused: list[str] = []
-        async with ChunkReceiver(call, share) as receiver:
+        async with ChunkReceiver(call, memory) as receiver:
             for at in range(0, len(wanted), _GROUP):
                 group = wanted[at : at + _GROUP]
                 permitted = [one for one in group if allowed.issuperset(one.bases)]
-                made = await bridge.run(_build_chunks, call.node.repository, permitted)
-                await receiver.add(list(made.values()))
-                refused += [one.id.hex() for one in group if one.id not in made]
+                built = await bridge.run(_build_chunks, call.node.repository, permitted)
+                await receiver.add(list(built.values()))
+                refused += [one.id.hex() for one in group if one.id not in built]
         return json_response(RecipesReply(receiver.created + receiver.exists, refused))
 
 
@@ -415,17 +415,17 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     is_last = Query.from_call(call).flag("last")
     headers = call.headers()
     check_body(headers)
-    body, share, chunker = UploadBody(call, headers), call.memory, Chunker()
+    body, memory, chunker = UploadBody(call, headers), call.memory, Chunker()
     _check_stretch_size(body.size)
     await bridge.run(call.node.repository.store.disk_space.require, body.size)
-    share.reserve(UPLOAD_COST)
+    memory.reserve(UPLOAD_COST)
     names: list[str] = []
     size = 0
-    async with ChunkReceiver(call, share) as receiver:
+    async with ChunkReceiver(call, memory) as receiver:
         while not body.is_ended:
             piece = await body.head(PIECE)
             chunks = await bridge.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
-            share.release(len(piece))
+            memory.release(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)
             _check_stretch_size(size)
             names += [chunk.id.hex() for chunk in chunks]
