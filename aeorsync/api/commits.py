@@ -107,13 +107,13 @@ async def commit(call: Call) -> Json[CommitReply]:
     """Commit multiple changes atomically."""
     permissions.require_login(call)
     node, caller = call.node, call.caller
-    with node.limits.budget.new_reservation(caller.quota_account) as share:
+    with node.limits.budget.new_reservation(caller.quota_account) as memory:
         chunks = CommitChunks()
         if call.request.headers.get("content-type", "").startswith(FRAMES_TYPE):
-            request = await _read_framed_commit(call, share, chunks)
+            request = await _read_framed_commit(call, memory, chunks)
         else:
-            body = await call.bytes(limits.MAX_BLOBS_JSON, share.reserve)
-            share.reserve_for_json(body)
+            body = await call.bytes(limits.MAX_BLOBS_JSON, memory.reserve)
+            memory.reserve_for_json(body)
             request = await bridge.run(_parse_json, call, body, chunks)
             _identify_request(call, request, body)
         await call.stop_if_retry()
@@ -236,15 +236,15 @@ class CommitChunks:
 
 
 async def _read_framed_commit(
-    call: Call, share: MemoryReservation, chunks: CommitChunks
+    call: Call, memory: MemoryReservation, chunks: CommitChunks
 ) -> CommitRequest:
     """Read a commit in frames, and store the chunks that come with it."""
-    batches = read_frames(call, share, limits.MAX_BLOBS_JSON)
+    batches = read_frames(call, memory, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)
-    share.reserve(_UNPACKED * len(first.payload))
+    memory.reserve(_UNPACKED * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
-    async with ChunkReceiver(call, share, chunks.note, flushes=False) as receiver:
+    async with ChunkReceiver(call, memory, chunks.note, flushes=False) as receiver:
         await receiver.take(rest)
         async for frames in batches:
             await receiver.take(frames)
@@ -446,11 +446,11 @@ def _check_names(
         len(puts) + len(folders)
     ):
         return
-    gone: set[TreePath] = set()
+    deleted: set[TreePath] = set()
     for change in deletes:
-        if change.path in gone:
+        if change.path in deleted:
             raise _duplicate_path_error(change.path)
-        gone.add(change.path)
+        deleted.add(change.path)
     made: dict[TreePath, set[Vector | None]] = {folder.path: {None} for folder in folders}
     for path, base in puts:
         bases = made.setdefault(path, set())
@@ -497,8 +497,8 @@ def _old_contents(
     with repository.view() as view:
         for path in targets:
             entry = view.live_entry(path)
-            sight = None if entry is None else visible_versions(entry)
-            for version in () if sight is None else (sight.winner, *sight.losers):
+            visible = None if entry is None else visible_versions(entry)
+            for version in () if visible is None else (visible.winner, *visible.losers):
                 content = version.content
                 if content.refs and not version.deleted:
                     found[content.depth, content.refs] = content
