@@ -310,9 +310,9 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         version, copies = undo(draft, path, version_id, known, access)
         # The resolving version is discarded, unless it is one of the restored versions.
         resolving = None if entry is None else entry.version(version_id)
-        gone = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
+        discarded = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
         return DecisionResult(
-            version, retained_versions(draft, path, gone), _conflict_copies(copies), resolved=False
+            version, retained_versions(draft, path, discarded), _conflict_copies(copies), resolved=False
         )
 
     return decide
@@ -323,8 +323,8 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
 
     A file and a folder with the same name are still a conflict, if the caller may know of it.
     """
-    asks = call.node.repository.policies.at(path).asks
-    if not asks and not has_visible_entries(draft, path, call.caller.access):
+    is_manual = call.node.repository.policies.at(path).asks
+    if not is_manual and not has_visible_entries(draft, path, call.caller.access):
         raise no_conflict(path)
 
 
@@ -350,12 +350,12 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     request = call.parse(body, PickRequest) if body.strip() else PickRequest()
     resolves = request.pick is not None or request.keep_both is not None
     is_new = request.keep_both is not None or request.undo is not None
-    gives_up = request.give_up is not None and not (is_new and not request.give_up)
-    if resolves + gives_up + (request.undo is not None) > 1:
+    discards = request.give_up is not None and not (is_new and not request.give_up)
+    if resolves + discards + (request.undo is not None) > 1:
         raise BadRequestError("specify only one action: pick a version, discard one, or undo")
     if request.undo is not None:
         return await _decide(call, await undo_decision(call, call.path, request.undo))
-    if request.give_up is not None and gives_up:
+    if request.give_up is not None and discards:
         decision = discard_decision(call, call.path, request.give_up)
         return await _decide(call, decision, given_up=request.give_up)
     return await _pick(call, request.pick, request.keep_both)
@@ -456,7 +456,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
         selected, more = await _select_paths_once(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
         await steps.load_results(selected)
-        begun: _Begun = [
+        submitted: _Begun = [
             (
                 path,
                 steps.commit(
@@ -468,26 +468,26 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     else:
         if any((request.pick, request.paths, request.prefix)):
             raise BadRequestError("undo names its own paths: omit pick, paths and prefix")
-        begun = await _undo(call, steps, request.undo)
-    items = [await _await_decision(path, future) for path, future in begun]
+        submitted = await _undo(call, steps, request.undo)
+    items = [await _await_decision(path, future) for path, future in submitted]
     return json_response(SettledReply(items, more))
 
 
 async def _undo(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _Begun:
     _check_path_count(wanted)
-    begun: _Begun = []
+    submitted: _Begun = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
     await steps.load_results(versions)
     for path, version_id in versions.items():
         if path in steps.results:
-            begun.append((path, steps.replay(path)))
+            submitted.append((path, steps.replay(path)))
             continue
         try:
             decision = await undo_decision(call, path, version_id)
-            begun.append((path, steps.commit(path, partial(_decide_one, call, path, decision))))
+            submitted.append((path, steps.commit(path, partial(_decide_one, call, path, decision))))
         except AeorError as error:
-            begun.append((path, error))
-    return begun
+            submitted.append((path, error))
+    return submitted
 
 
 def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) -> Settled:
@@ -503,12 +503,12 @@ def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) ->
     )
 
 
-async def _await_decision(path: TreePath, begun: "Future[Settled] | AeorError") -> Settled:
+async def _await_decision(path: TreePath, submitted: "Future[Settled] | AeorError") -> Settled:
     """Wait for a decision and return its result for the response."""
     try:
-        if isinstance(begun, AeorError):
-            raise begun
-        return await bridge.await_result(begun)
+        if isinstance(submitted, AeorError):
+            raise submitted
+        return await bridge.await_result(submitted)
     except ReadOnlyError:
         raise
     except AeorError as error:
