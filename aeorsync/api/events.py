@@ -116,16 +116,16 @@ class _Filter:
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
         return any(map(self.accepts, kinds)) and self.has(from_key(row.key))
 
-    def choose(self, news: FileEvent) -> bytes | None:
+    def choose(self, event: FileEvent) -> bytes | None:
         """Return an event with only the client's paths, or None if there are none."""
-        if not self.accepts(news.kind):
+        if not self.accepts(event.kind):
             return None
         if self.is_unrestricted and self.folder in {None, ROOT}:
-            return news.serialized
-        mark = self.mark(news.seq, news.epoch)
-        root = "" if news.head is None else self.positions.position_at_head(news.head, news.epoch)
-        data = news.filtered(self.has, self.positions.access.may_know, mark, root)
-        return None if data is None else format_event(news.kind, data, mark)
+            return event.serialized
+        event_id = self.mark(event.seq, event.epoch)
+        root = "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
+        data = event.filtered(self.has, self.positions.access.may_know, event_id, root)
+        return None if data is None else format_event(event.kind, data, event_id)
 
     def mark(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
@@ -137,16 +137,16 @@ class _Filter:
 
     def row(self, repository: Repository, text: str) -> int:
         """Return the feed row of an event id, or `_LOST` if the stream cannot resume from it."""
-        place = _parse(text) if self.is_unrestricted else self.positions.decrypt_row(text)
-        if place is None:
+        position = _parse(text) if self.is_unrestricted else self.positions.decrypt_row(text)
+        if position is None:
             return _LOST
-        seq, epoch = place
+        seq, epoch = position
         return seq if repository.has_feed_since(epoch, seq) else _LOST
 
     def has(self, path: TreePath) -> bool:
         """Whether the client requested events about a path and may receive them."""
-        is_here = self.folder is None or is_inside(path, self.folder)
-        return is_here and self.positions.access.may(path, Op.READ)
+        is_in_folder = self.folder is None or is_inside(path, self.folder)
+        return is_in_folder and self.positions.access.may(path, Op.READ)
 
 
 @routes.add(
@@ -206,8 +206,8 @@ def _validate_event_type(text: str) -> str:
 def _require_folder(call: Call, folder: TreePath) -> None:
     """Reject a glob pattern given as the folder, since it would never match. Blocking."""
     with call.node.repository.view() as view:
-        is_there = view.live_data(to_key(folder)) is not None or view.has_inside(to_key(folder))
-    if not (is_there and call.caller.access.may_know(folder)):
+        exists = view.live_data(to_key(folder)) is not None or view.has_inside(to_key(folder))
+    if not (exists and call.caller.access.may_know(folder)):
         raise BadRequestError(
             f"path_prefix is a folder, not a pattern like {folder[:80]!r}; POST /query takes one"
         )
@@ -336,8 +336,8 @@ class _Reader:
         """Return an event with the node's statistics, only for root without rules."""
         if not (self._sees_all and self._wanted.accepts_pathless("metrics")):
             return []
-        figures = await recent_stats(self._node)
-        return [self._format("metrics", self._node.wall.now_ms(), figures)]
+        stats = await recent_stats(self._node)
+        return [self._format("metrics", self._node.wall.now_ms(), stats)]
 
     def _mark(self) -> str:
         return self._wanted.mark(self._position, self._node.repository.epoch)
@@ -348,11 +348,11 @@ class _Reader:
         reason = "missed events are no longer available; list everything again"
         return self._format("reset", self._node.wall.now_ms(), {"reason": reason})
 
-    def beat(self, beat: Heartbeat) -> bytes:
+    def beat(self, heartbeat: Heartbeat) -> bytes:
         """Return the heartbeat, or a comment with the position if it is filtered out."""
         if not self._wanted.accepts_pathless("heartbeat"):
             return format_position(self._mark())
-        return self._format("heartbeat", beat.clock.construct_time, beat)
+        return self._format("heartbeat", heartbeat.clock.construct_time, heartbeat)
 
     def _format(self, kind: str, now_ms: int, payload: object) -> bytes:
         return format_event(
