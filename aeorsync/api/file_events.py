@@ -198,14 +198,14 @@ class FileEvent:
         in the folder. ``event_id`` and ``root_hash`` are the id and `head` as this client may see
         them.
         """
-        chosen = tuple(
+        selected = tuple(
             _without_hidden_target(entry, is_wanted)
             for entry in self.entries
             if is_wanted(entry.path)
             and (entry.path not in self.inside or any(map(may_know, self.inside[entry.path])))
         )
-        payload = Entries(chosen, root_hash)
-        return encode_envelope(self.kind, event_id, self.now_ms, payload) if chosen else None
+        payload = Entries(selected, root_hash)
+        return encode_envelope(self.kind, event_id, self.now_ms, payload) if selected else None
 
 
 def _without_hidden_target(entry: EntryTold, is_wanted: Callable[[TreePath], bool]) -> EntryTold:
@@ -261,18 +261,18 @@ def read_page(repository: Repository, after: int, now_ms: int) -> Page | None:
         if after < head.seq and (not rows or rows[0].seq != after + 1):
             return None
         items = [item for row in rows for item in _row_items(view, repository, row)]
-    news = list(_group_into_events(items, after, now_ms, repository.epoch))
+    events = list(_group_into_events(items, after, now_ms, repository.epoch))
     end = rows[-1].seq if rows else after
-    if news and end == head.seq:
-        news[-1] = replace(news[-1], head=head)
-    return Page(news, end)
+    if events and end == head.seq:
+        events[-1] = replace(events[-1], head=head)
+    return Page(events, end)
 
 
 def read_past(
     repository: Repository,
     last: int,
-    may_take: Callable[[Change], bool],
-    choose: Callable[[FileEvent], bytes | None],
+    accepts_row: Callable[[Change], bool],
+    filter_event: Callable[[FileEvent], bytes | None],
 ) -> Generator[bytes, None, None]:
     """Yield the client's events up to a feed row, newest first. Blocking.
 
@@ -284,7 +284,7 @@ def read_past(
         for stop in range(last, max(0, last - MAX_BACK), -PAGE_ROWS):
             after = max(0, stop - PAGE_ROWS)
             for row in reversed(repository.changes(after, stop - after)):
-                if row.key in seen or not may_take(row):
+                if row.key in seen or not accepts_row(row):
                     continue
                 seen.add(row.key)
                 entry = view.entry(row.key)
@@ -292,7 +292,7 @@ def read_past(
                     at_ms = visible_versions(entry).winner.updated
                     items = _row_items(view, repository, row)
                     events = _group_into_events(items, row.seq - 1, at_ms, repository.epoch)
-                    yield from filter(None, map(choose, reversed(list(events))))
+                    yield from filter(None, map(filter_event, reversed(list(events))))
 
 
 @dataclass(frozen=True, slots=True)
