@@ -126,10 +126,10 @@ class ForwardedResponse(Response):
         query = scope["query_string"]
         path = scope["raw_path"] + (b"?" + query if query else b"")
         fields, body = [*_forwarded_headers(self._node, scope)], Request(scope, receive).stream()
-        sent = self._node.forwarder.send(self._address, scope["method"], path, fields, body)
+        forwarding = self._node.forwarder.send(self._address, scope["method"], path, fields, body)
         async with AsyncExitStack() as stack:
             try:
-                status, headers, pieces = await stack.enter_async_context(sent)
+                status, headers, pieces = await stack.enter_async_context(forwarding)
             except UnavailableError:
                 self._node.leader.is_unresponsive.set()
                 if not self._is_for_pages:
@@ -140,9 +140,9 @@ class ForwardedResponse(Response):
                     _empty_stream(),
                 )
             # A streaming response also ends when the client disconnects.
-            answer = StreamingResponse(pieces, status)
-            answer.raw_headers = [*headers]
-            await answer(scope, receive, send)
+            response = StreamingResponse(pieces, status)
+            response.raw_headers = [*headers]
+            await response(scope, receive, send)
 
 
 async def _empty_stream() -> AsyncIterator[bytes]:
