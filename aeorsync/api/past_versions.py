@@ -39,18 +39,18 @@ def with_discarded_versions(
     return done, retained_versions(draft, path, discarded_versions(before, after))
 
 
-def retained_versions(draft: Draft, path: TreePath, gone: Iterable[Version]) -> list[Kept]:
+def retained_versions(draft: Draft, path: TreePath, replaced: Iterable[Version]) -> list[Kept]:
     """Return the replaced versions that the current operation retains for a restore."""
     return [
         describe_past_version(path, PastVersion(one, draft.now_ms, "given up"))
-        for one in gone
+        for one in replaced
         if _is_kept(draft, to_key(path), one)
     ]
 
 
 def _is_kept(draft: Draft, key: bytes, version: Version) -> bool:
-    places = past.replaced_version_key(key, version), discarded_version_key(key, version.id)
-    return any(place is not None and draft.entry(place) is not None for place in places)
+    record_keys = past.replaced_version_key(key, version), discarded_version_key(key, version.id)
+    return any(record_key is not None and draft.entry(record_key) is not None for record_key in record_keys)
 
 
 def describe_past_version(path: TreePath, found: PastVersion) -> Kept:
