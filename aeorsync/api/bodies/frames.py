@@ -84,7 +84,7 @@ class ChunkReceiver:
     def __init__(
         self,
         call: Call,
-        share: MemoryReservation,
+        memory: MemoryReservation,
         on_stored: StoredCallback | None = None,
         *,
         flushes: bool = True,
@@ -92,7 +92,7 @@ class ChunkReceiver:
         """Chunks are durable at the end of the block; without ``flushes``, by the next commit."""
         self._call = call
         self._repository = call.node.repository
-        self._share = share
+        self._share = memory
         self._on_stored = on_stored
         self._flushes = flushes
         self._names: list[bytes] = []
@@ -195,40 +195,40 @@ class ChunkReceiver:
         except CorruptError as error:
             raise chunk_mismatch_error(chunk, error) from error
 
-    def _note(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
-        self.created += taken.created
-        self.exists += len(chunks) - taken.created
+    def _note(self, chunks: Sequence[StoredChunk], result: Taken) -> None:
+        self.created += result.created
+        self.exists += len(chunks) - result.created
         self._names += [chunk.id for chunk in chunks]
         if self._on_stored is not None:
-            self._on_stored(chunks, taken)
+            self._on_stored(chunks, result)
 
 
 def chunk_mismatch_error(chunk: StoredChunk, error: CorruptError) -> BadRequestError:
     """Return the error for a chunk that does not match its id."""
-    refusal = BadRequestError(f"{error.message}; it was not stored")
-    refusal.details["expected"] = chunk.id.hex()
+    mismatch = BadRequestError(f"{error.message}; it was not stored")
+    mismatch.details["expected"] = chunk.id.hex()
     if not chunk.codec:
-        refusal.details["got"] = chunk_id(chunk.data).hex()
-    return refusal
+        mismatch.details["got"] = chunk_id(chunk.data).hex()
+    return mismatch
 
 
 async def read_frames(
-    call: Call, share: MemoryReservation, max_frame: int
+    call: Call, memory: MemoryReservation, max_frame: int
 ) -> AsyncIterator[list[Frame]]:
     """Yield the frames of a request body as they arrive."""
     decoder = Decoder(max_frame)
     unfinished = 0
     try:
         async for piece in call.request.stream():
-            share.reserve(len(piece))
+            memory.reserve(len(piece))
             unfinished += len(piece)
             frames = decoder.feed(piece)
             if frames:
                 whole = sum(HEAD_SIZE + len(frame.payload) for frame in frames)
                 unfinished -= whole
-                share.release(whole)
+                memory.release(whole)
                 yield frames
     except ClientDisconnect as error:
         raise BadRequestError("the body was cut off") from error
     decoder.finish()
-    share.release(unfinished)
+    memory.release(unfinished)
