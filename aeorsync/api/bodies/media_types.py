@@ -61,7 +61,7 @@ _OF_OFFICES = {
     "xlsx": f"{_OPEN_XML}.spreadsheetml.sheet",
 }
 _TYPES = {
-    **{ending[1:]: kind for ending, kind in mimetypes.MimeTypes().types_map[True].items()},
+    **{extension[1:]: kind for extension, kind in mimetypes.MimeTypes().types_map[True].items()},
     **_COMPRESSED,
     **_OF_PAGES,
     **_OF_OFFICES,
@@ -70,12 +70,12 @@ _TYPES = {
 _HEADER_SAFE = re.compile(r"[ -~]{1,255}\Z")
 
 
-def content_type(stated: bytes | None, name: str, head: bytes) -> str:
+def content_type(declared: bytes | None, name: str, head: bytes) -> str:
     """Return the media type to store with a file.
 
     ``head`` is the start of the file: at least `HEAD_SIZE` bytes, or all of it.
     """
-    return stated_type(stated, name) or type_of_bytes(head)
+    return stated_type(declared, name) or type_of_bytes(head)
 
 
 def type_of_bytes(data: bytes | memoryview) -> str:
@@ -83,11 +83,11 @@ def type_of_bytes(data: bytes | memoryview) -> str:
     return "text/plain" if _is_text(bytes(data[:HEAD_SIZE])) else UNKNOWN
 
 
-def stated_type(stated: bytes | None, name: str) -> str | None:
+def stated_type(declared: bytes | None, name: str) -> str | None:
     """Return the media type as declared or by file extension, or None if neither gives one."""
-    text = "" if stated is None else stated.decode("latin-1").strip()
-    stem, _, ending = name.rpartition(".")
-    named = _TYPES.get(ending.lower()) if stem else None
+    text = "" if declared is None else declared.decode("latin-1").strip()
+    stem, _, extension = name.rpartition(".")
+    named = _TYPES.get(extension.lower()) if stem else None
     if text.partition(";")[0].strip().lower() in _UNSPECIFIC:
         return named
     if named is not None and _STRING.match(text) and _TEXT.match(named):
