@@ -123,8 +123,8 @@ class ResumableReader:
 class Batch:
     """A `ByteSink` that joins pieces into one batch."""
 
-    def __init__(self, least: int) -> None:
-        self._least = least
+    def __init__(self, min_size: int) -> None:
+        self._least = min_size
         self._size = 0
         self._pieces: list[Buffer] = []
 
@@ -175,29 +175,29 @@ class FileResponse(Response):
             await send({"type": "http.response.body", "body": self._first})
             return
         # After a disconnect, `send` drops the bytes without an error, so we listen for that.
-        gone = asyncio.create_task(_wait_for_disconnect(receive))
+        disconnect = asyncio.create_task(_wait_for_disconnect(receive))
         try:
-            outlets = scope.get("extensions", {}).get(EXTENSION, _no_outlets)
-            await self._send_all(self._node, self._pieces, gone, send, outlets)
+            socket_writers = scope.get("extensions", {}).get(EXTENSION, _no_outlets)
+            await self._send_all(self._node, self._pieces, disconnect, send, socket_writers)
         finally:
-            gone.cancel()
+            disconnect.cancel()
 
     async def _send_all(
         self,
         node: Node,
         pieces: Source,
-        gone: "asyncio.Task[None]",
+        disconnect: "asyncio.Task[None]",
         send: Send,
-        outlets: SocketWriterProvider,
+        socket_writers: SocketWriterProvider,
     ) -> None:
         body: Buffer = self._first
-        while not gone.done():
+        while not disconnect.done():
             if body:
                 await send({"type": "http.response.body", "body": body, "more_body": True})
             if pieces.is_ended:
                 break
-            async with outlets(is_light=pieces.is_light) as outlet:
-                sink = outlet or pieces.batch()
+            async with socket_writers(is_light=pieces.is_light) as socket_writer:
+                sink = socket_writer or pieces.batch()
                 await with_recovery(node, pieces.pour, sink)
             body = sink.rest
         await send({"type": "http.response.body", "body": b""})
@@ -253,31 +253,31 @@ class GeneratedBody:
         return self._wait(self._node.member.source.fetch_chunks(lost.chunks, lost.ahead))
 
     def _wait(self, fetching: Coroutine[Any, Any, bool]) -> bool:
-        asked = asyncio.run_coroutine_threadsafe(fetching, self._loop)
+        future = asyncio.run_coroutine_threadsafe(fetching, self._loop)
         try:
-            return asked.result(_FETCH_TIMEOUT_S)
+            return future.result(_FETCH_TIMEOUT_S)
         except TimeoutError:
-            asked.cancel()
+            future.cancel()
             return False
 
 
 async def stream_in_threads(
-    made: Generator[bytes, None, None],
+    generator: Generator[bytes, None, None],
     run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = bridge.run,
 ) -> AsyncGenerator[bytes, None]:
     """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH`."""
     try:
-        while batch := await run(partial(gather, made)):
+        while batch := await run(partial(gather, generator)):
             yield batch
     finally:
-        await bridge.run_shielded(made.close)
+        await bridge.run_shielded(generator.close)
 
 
-def gather(made: Iterator[bytes]) -> bytes:
+def gather(generator: Iterator[bytes]) -> bytes:
     """Return the next pieces of a generator, about `BATCH` bytes; none at its end. Blocking."""
     pieces: list[bytes] = []
     size = 0
-    for piece in made:
+    for piece in generator:
         pieces.append(piece)
         size += len(piece)
         if size >= BATCH:
@@ -304,8 +304,8 @@ async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T
         try:
             return await read()
         except LostChunkError as error:
-            bring = node.member.source.fetch_chunks
-            if _is_futile(node, tried, error) or not await bring(error.chunks, error.ahead):
+            fetch = node.member.source.fetch_chunks
+            if _is_futile(node, tried, error) or not await fetch(error.chunks, error.ahead):
                 text = f"{error.message}, and no peer that can be reached could give it"
                 raise LostChunkError(text, error.chunks) from error
             tried.update(error.chunks)
@@ -316,5 +316,5 @@ def _is_futile(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
 
     If a chunk that was stored locally is lost again, the disk is corrupting it.
     """
-    most = _BORROWS if node.repository.placement.is_limited else 1
-    return min(tried[name] for name in lost.chunks) >= most
+    max_attempts = _BORROWS if node.repository.placement.is_limited else 1
+    return min(tried[name] for name in lost.chunks) >= max_attempts
