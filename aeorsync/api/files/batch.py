@@ -107,8 +107,8 @@ async def batch(call: Call) -> Json[BatchResults]:
         prepared = await _prepare(
             call, {at: requested[at] for at in labels if at not in steps.results}
         )
-        begun = [_submit_change(steps, label, prepared.get(label)) for label in labels]
-        results.extend([await _result(one) for one in begun])
+        submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
+        results.extend([await _result(one) for one in submitted])
 
     await in_groups(call, {label: _extent(one) for label, one in requested.items()}, make)
     return json_response(BatchResults(results))
@@ -177,8 +177,8 @@ async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[
     return keeping_nothing
 
 
-async def _result(begun: "Future[list[Kept]] | AeorError") -> BatchResult:
-    result = await result_or_error(begun)
+async def _result(submitted: "Future[list[Kept]] | AeorError") -> BatchResult:
+    result = await result_or_error(submitted)
     if isinstance(result, AeorError):
         return BatchResult(result.status, result.message, result.code)
     return BatchResult(200, kept=result or UNSET)
