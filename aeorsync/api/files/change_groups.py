@@ -44,7 +44,7 @@ class Extent(NamedTuple):
 
 
 async def in_groups(
-    call: Call, changes: Mapping[str, Extent], make: Callable[[Call, list[str]], Awaitable[None]]
+    call: Call, changes: Mapping[str, Extent], commit_group: Callable[[Call, list[str]], Awaitable[None]]
 ) -> None:
     """Call ``commit_group`` with the labels of each group in order.
 
@@ -53,8 +53,8 @@ async def in_groups(
     labels, extents = list(changes), list(changes.values())
     while labels:
         count = await bridge.run(_count_first_group, call, extents)
-        with call.node.limits.budget.new_reservation(call.memory.owner) as share:
-            await make(replace(call, memory=share), labels[:count])
+        with call.node.limits.budget.new_reservation(call.memory.owner) as memory:
+            await commit_group(replace(call, memory=memory), labels[:count])
         del labels[:count], extents[:count]
 
 
