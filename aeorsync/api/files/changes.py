@@ -226,8 +226,8 @@ async def make_folder(call: Call) -> Json[MadeReply]:
     access = call.caller.access
 
     def operation(draft: Draft) -> bool:
-        there = draft.live(path)
-        is_folder = there is not None and there.winner.kind == Kind.DIRECTORY
+        existing = draft.live(path)
+        is_folder = existing is not None and existing.winner.kind == Kind.DIRECTORY
         if not (is_folder and access.may_enter(path)):
             require_new(draft, path, access)
         return operations.make_folder(draft, path)
@@ -266,8 +266,8 @@ async def copy(call: Call) -> Json[CopiedReply]:
 
     async def make(call: Call, labels: list[str]) -> None:
         copies = [await _begin_copy(call, steps, at, sources[at], folder) for at in labels]
-        for text, begun in zip(map(sources.__getitem__, labels), copies, strict=True):
-            result = await result_or_error(begun)
+        for text, submitted in zip(map(sources.__getitem__, labels), copies, strict=True):
+            result = await result_or_error(submitted)
             if isinstance(result, AeorError):
                 errors.append(f"{text}: {result.message.removesuffix(f': {text}')}")
             else:
@@ -341,8 +341,8 @@ async def snapshot_before_delete(call: Call, path: TreePath) -> None:
 
 def _wants_snapshot(repository: Repository, path: TreePath, now_ms: int) -> bool:
     with repository.view() as view:
-        is_there = view.live_data(to_key(path)) is not None
-    return is_there and snapshots.wants_snapshot_before_delete(repository, now_ms)
+        exists = view.live_data(to_key(path)) is not None
+    return exists and snapshots.wants_snapshot_before_delete(repository, now_ms)
 
 
 def _check_kind(draft: Draft, path: TreePath, *, is_folder: bool) -> None:
