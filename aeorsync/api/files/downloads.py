@@ -294,9 +294,9 @@ def respond_with(
     request: ReadRequest,
 ) -> Response:
     """Return the response for one version of a file or symlink. Blocking."""
-    known = validators.check_conditions(request.headers)
-    if known is not None:
-        return known
+    not_modified = validators.check_conditions(request.headers)
+    if not_modified is not None:
+        return not_modified
     if version.kind == Kind.SYMLINK and not request.is_head:
         return json_response(
             link_reply(found.path, version, validators.tag), headers={"ETag": validators.tag}
@@ -334,9 +334,9 @@ def _find_requested_version(
 ) -> tuple[Node, ResolvedEntry, Version]:
     """Find a version of a path, visible or not, and the node at the revision that has it."""
     path = request.path
-    refusal = NotFoundError(f"{path} has no version {version_id} that could be read")
+    not_found = NotFoundError(f"{path} has no version {version_id} that could be read")
     if not request.access.may(path, Op.READ):
-        raise refusal
+        raise not_found
     entry = view.live_entry(path)
     version = None if entry is None else entry.version(version_id)
     if version is not None and version.deleted:
@@ -347,7 +347,7 @@ def _find_requested_version(
         if snapshot is not None:
             node = replace(node, tree=PastRevision(node.repository, snapshot.trees))
     if version is None or version.deleted or version.kind == Kind.DIRECTORY:
-        raise refusal
+        raise not_found
     return node, ResolvedEntry(path, path, entry, None), version
 
 
@@ -412,14 +412,14 @@ def _file_response(
 
 
 def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> Fields:
-    sight = None if found.visible is None else node.repository.shown(found.path, found.visible)
+    visible = None if found.visible is None else node.repository.shown(found.path, found.visible)
     return [
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
         (b"x-aeordb-path", print_path(found.requested_path).encode()),
         (b"x-aeordb-size", b"%d" % version.content.size),
         *_time_fields(version),
         (b"x-aeorsync-version", version.id.encode()),
-        *([(b"x-aeorsync-conflict", b"true")] if sight and sight.losers else []),
+        *([(b"x-aeorsync-conflict", b"true")] if visible and visible.losers else []),
     ]
 
 
