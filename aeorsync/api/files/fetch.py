@@ -248,9 +248,9 @@ class _ScanBudget:
 )
 async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        body = await call.bytes(limits.MAX_FETCH_BODY, share.reserve)
-        request, items = await bridge.run(_read, call, share, body)
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        body = await call.bytes(limits.MAX_FETCH_BODY, memory.reserve)
+        request, items = await bridge.run(_read, call, memory, body)
         call.memory.reserve(_SENDING + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SEARCHED for item in items)
@@ -259,18 +259,18 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         node, partial(call.run_queued if is_long else bridge.run, planning)
     )
     reader = GeneratedBody(node)
-    made = (
+    pieces = (
         _stream_paths_response(node, reader, plan)
         if request.items is None
         else _stream_items_response(node, reader, plan)
     )
-    return StreamingResponse(stream_in_threads(made), media_type="application/json")
+    return StreamingResponse(stream_in_threads(pieces), media_type="application/json")
 
 
 def _read(
-    call: Call, share: MemoryReservation, body: bytes
+    call: Call, memory: MemoryReservation, body: bytes
 ) -> tuple[FetchRequest, list[FetchItem]]:
-    share.reserve_for_json(body)
+    memory.reserve_for_json(body)
     request = call.parse(body, FetchRequest)
     return request, _items(request)
 
@@ -296,7 +296,7 @@ def _items(request: FetchRequest) -> list[FetchItem]:
 def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]) -> _Plan:
     """Plan all items from one view of the tree. Blocking."""
     plan: _Plan = []
-    room, scan_budget = request.max_bytes, _ScanBudget(limits.MAX_FETCH)
+    remaining, scan_budget = request.max_bytes, _ScanBudget(limits.MAX_FETCH)
     with node.tree.view() as view:
         if not request.continue_on_error:
             _check_scan_size(view, caller, items)
@@ -304,7 +304,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
             bridge.raise_if_cancelled()
             try:
                 planned = _plan_item(view, node.tree, caller, item, scan_budget)
-                if planned.stop - planned.start > room:
+                if planned.stop - planned.start > remaining:
                     text = f"{planned.path} does not fit: the response is limited to"
                     raise TooLargeError(f"{text} {request.max_bytes} bytes")
             except CorruptError:
@@ -314,7 +314,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
                     raise
                 plan.append(_Failed(item, error))
             else:
-                room -= planned.stop - planned.start
+                remaining -= planned.stop - planned.start
                 plan.append(planned)
     return plan
 
@@ -324,10 +324,10 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
     scan_budget = _ScanBudget(limits.MAX_FETCH)
     for item in (item for item in items if item.range.mode in _SEARCHED):
         bridge.raise_if_cancelled()
-        sight = None
+        visible = None
         with suppress(AeorError):  # planning reports the error
-            sight = resolve.find(view, paths.parse(item.path), access=caller.access).visible
-        size = 0 if sight is None else sight.winner.content.size
+            visible = resolve.find(view, paths.parse(item.path), access=caller.access).visible
+        size = 0 if visible is None else visible.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
         scan_budget.take(TreePath(item.path), size)
@@ -347,10 +347,10 @@ def _plan_item(
         raise BadRequestError("max_bytes must not be negative")
     start, stop = _span_offsets(tree, path, version, item.range, scan_budget)
     # A truncated JSON value would be invalid, so it is rejected instead.
-    most = stop if item.max_bytes is None else start + item.max_bytes
-    if item.range.mode == "json_pointer" and most < stop:
+    max_stop = stop if item.max_bytes is None else start + item.max_bytes
+    if item.range.mode == "json_pointer" and max_stop < stop:
         raise TooLargeError(f"the value in {path} is over {item.max_bytes} bytes")
-    return _PlannedItem(item, path, found.entry, version, start, min(stop, most), most < stop)
+    return _PlannedItem(item, path, found.entry, version, start, min(stop, max_stop), max_stop < stop)
 
 
 def _span_offsets(
