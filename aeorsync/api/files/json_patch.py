@@ -76,8 +76,8 @@ async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
     upload = UploadRequest.read(call, call.headers())
     depth = Query.from_call(call).integer("depth", _DEEPEST, ALL)
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        patch = await call.bytes(limits.MAX_PATCH, share.reserve)
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        patch = await call.bytes(limits.MAX_PATCH, memory.reserve)
         patch = await bridge.run(_to_utf8_json, patch, "the patch")
         lock = _locks.setdefault(upload.path, asyncio.Lock())
         async with lock:
@@ -93,8 +93,8 @@ async def _try_merge(
     call: Call, upload: UploadRequest, patch: bytes, depth: int
 ) -> Json[FileReply]:
     old = await bridge.run(_find_original, call.node.tree, upload, call.caller.access)
-    with call.node.limits.budget.new_reservation(call.caller.quota_account) as share:
-        content = await _merged(call, upload, old, share, patch, depth)
+    with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
+        content = await _merged(call, upload, old, memory, patch, depth)
     operation = _operation(upload, old, content, call.caller.access)
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
     return await call.commit(
@@ -107,7 +107,7 @@ async def _merged(
     call: Call,
     upload: UploadRequest,
     old: _Original,
-    share: MemoryReservation,
+    memory: MemoryReservation,
     patch: bytes,
     depth: int,
 ) -> Content:
@@ -115,7 +115,7 @@ async def _merged(
     if old.version is not None:
         _check_document(upload.path, old.version)
         # Reserve memory for the original and the patched document.
-        share.reserve(_COPIES * old.version.content.size)
+        memory.reserve(_COPIES * old.version.content.size)
         document = await with_recovery(node, _read, node.tree, old.version.content)
     work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (
@@ -132,17 +132,17 @@ def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Or
     """
     with tree.view() as view:
         entry = view.entry(to_key(upload.path))
-    sight = None if entry is None else visible_versions(entry)
-    is_there = sight is not None and sight.is_live
+    visible = None if entry is None else visible_versions(entry)
+    exists = visible is not None and visible.is_live
     # The response includes the hash and size of the result, which reveal the document.
-    ops = (Op.UPDATE, Op.READ) if is_there else (Op.CREATE,)
+    ops = (Op.UPDATE, Op.READ) if exists else (Op.CREATE,)
     if not all(access.may(upload.path, op) for op in ops):
         raise not_found_error(upload.path)
-    if entry is None or sight is None:
+    if entry is None or visible is None:
         return _Original(None, None)
     base = upload.conditions.base
     if base is None:
-        return _Original(entry, sight.winner if sight.is_live else None)
+        return _Original(entry, visible.winner if visible.is_live else None)
     if not base:
         return _Original(entry, None)
     known = [version for version in entry.versions if covers(base, version.dot)]
