@@ -252,7 +252,7 @@ def list_folder(
     folder: TreePath,
     options: Options,
     access: Access,
-    share: MemoryReservation,
+    memory: MemoryReservation,
 ) -> Response:
     """Return one page of a folder, filtered by the caller's permissions. Blocking.
 
@@ -272,24 +272,24 @@ def list_folder(
     if paging is not None:
         start = _start(folder, paging.after)
 
-        def page(view: View, most: int | None = None) -> Listing:
-            rows = chosen(view, _rows(view, folder, options, start, most))
+        def page(view: View, max_rows: int | None = None) -> Listing:
+            rows = chosen(view, _rows(view, folder, options, start, max_rows))
             part, last = paging.take_page(rows, lambda row: _relative_path(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
-        return page_response(node, view, page, paging.limit + SHORT, (share, access))
+        return page_response(node, view, page, paging.limit + SHORT, (memory, access))
     order = Order(options.sort, options.is_descending, options.limit, options.offset)
-    with node.limits.walks.inline_row_limit(share.owner, access, SHORT) as most:
+    with node.limits.walks.inline_row_limit(memory.owner, access, SHORT) as max_rows:
         # A search may read far more rows than it finds.
-        found = [] if options.name else list(islice(_rows(view, folder, options), most + 1))
-        if options.name or len(found) > most:
+        found = [] if options.name else list(islice(_rows(view, folder, options), max_rows + 1))
+        if options.name or len(found) > max_rows:
             return LongListing(
                 node,
                 lambda view: options.digest + access.digest + view.mark(folder),
                 lambda view: chosen(view, _rows(view, folder, options)),
                 order,
                 item,
-                share,
+                memory,
             )
         rows = list(chosen(view, iter(found)))
         rows.sort(key=sort_key(order.sort), reverse=order.is_descending)
@@ -315,18 +315,18 @@ def _relative_path(folder: TreePath, path: TreePath) -> str:
 
 
 def _rows(
-    view: View, folder: TreePath, options: Options, start: bytes = b"", most: int | None = None
+    view: View, folder: TreePath, options: Options, start: bytes = b"", max_rows: int | None = None
 ) -> Iterator[Child]:
     """Yield the rows after a key in tree order, up to ``max_rows`` (`limit_rows`)."""
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
-        found = options.name.rows(items if most is None else limit_rows(items, most), before)
+        found = options.name.rows(items if max_rows is None else limit_rows(items, max_rows), before)
         if is_in_store(view, folder):
             return found
         return (row for row in found if not is_in_store(view, row.path))  # encrypted names
     rows = _rows_to(view, folder, options.depth, start)
-    return rows if most is None else limit_rows(rows, most)
+    return rows if max_rows is None else limit_rows(rows, max_rows)
 
 
 def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator[Child]:
@@ -477,7 +477,7 @@ class LongListing(Response):
         rows: Callable[[View], Iterator[Child]],
         order: Order,
         item: Callable[[Child], Any],
-        share: MemoryReservation,
+        memory: MemoryReservation,
     ) -> None:
         super().__init__()
         self._node = node
@@ -485,7 +485,7 @@ class LongListing(Response):
         self._rows = rows
         self._order = order
         self._item = item
-        self._share = share
+        self._share = memory
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Collect the sort keys, then send the page."""
@@ -496,22 +496,22 @@ class LongListing(Response):
             page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
             parts = stream_in_threads(self._serialize(held, page, total), self._run_queued)
             async with aclosing(parts):
-                answer = StreamingResponse(parts, media_type="application/json")
-                await answer(scope, receive, send)
+                response = StreamingResponse(parts, media_type="application/json")
+                await response(scope, receive, send)
 
-    async def _run_queued(self, print_some: Callable[[], bytes]) -> bytes:
-        return await self._node.limits.walks.run_continuation(print_some, self._share.owner)
+    async def _run_queued(self, serialize_batch: Callable[[], bytes]) -> bytes:
+        return await self._node.limits.walks.run_continuation(serialize_batch, self._share.owner)
 
     def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
         view = held.begin()
-        question = self._cache_key(view)
-        keys = self._node.files.sorted_folders.get(question)
+        cache_key = self._cache_key(view)
+        keys = self._node.files.sorted_folders.get(cache_key)
         total = 0 if keys is None else len(keys)
         if keys is None:
-            keys, total = self._sort(view, question)
+            keys, total = self._sort(view, cache_key)
         return keys[self._order.offset : self._order.stop], total
 
-    def _sort(self, view: View, question: bytes) -> tuple[list[bytes], int]:
+    def _sort(self, view: View, cache_key: bytes) -> tuple[list[bytes], int]:
         """Walk the folder; returns sorted keys, at least to the end of the page, and the total."""
         key_of = sort_key(self._order.sort)
         folders, others = (_SortKeys(self._order, self._share) for _ in range(2))
@@ -522,7 +522,7 @@ class LongListing(Response):
         found, total = folders.kept + others.kept, folders.count + others.count
         if self._order.limit is not None and len(found) == total:
             # A client that requests one page is likely to request the next.
-            self._node.files.sorted_folders.put(question, found, folders.size + others.size)
+            self._node.files.sorted_folders.put(cache_key, found, folders.size + others.size)
         return found, total
 
     def _serialize(
