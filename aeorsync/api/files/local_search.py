@@ -114,10 +114,10 @@ def search_locally(
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
     page = index.read(partial(_page, node, request, request.question(node), start))
-    items, place = page or ([], None)
+    items, cursor = page or ([], None)
     return SearchReply(
         items=items,
-        next=None if place is None else positions.encrypt_value(_cursor_purpose(node), place),
+        next=None if cursor is None else positions.encrypt_value(_cursor_purpose(node), cursor),
         indexed=index.indexed if request.access.is_everything else float(index.was_whole),
     )
 
@@ -142,22 +142,22 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
     if found_in == "content" or not access.may_enter(path):
         return False
     with node.repository.view() as view:
-        sight = view.sight(path)
-    return sight is not None and sight.winner.kind == Kind.DIRECTORY
+        visible = view.sight(path)
+    return visible is not None and visible.winner.kind == Kind.DIRECTORY
 
 
 def _page(
     node: Node,
     request: SearchRequest,
-    question: SearchQuery,
+    query: SearchQuery,
     start: SearchCursor,
     index: sqlite3.Connection,
 ) -> tuple[list[Match], SearchCursor | None]:
-    finder = Finder(index, question)
-    found, place = finder.page(start, request.limit)
+    finder = Finder(index, query)
+    found, cursor = finder.page(start, request.limit)
     with node.repository.view() as view:
         matches = [_match(node, view, request.access, one, finder) for one in found]
-    return [match for match in matches if match is not None], place
+    return [match for match in matches if match is not None], cursor
 
 
 def _match(
