@@ -47,8 +47,8 @@ def find(
         BadRequestError: The symlinks form a loop, or there are too many.
     """
     path = requested_path
-    passed = {path}
-    while len(passed) <= MAX_LINK_HOPS + 1:
+    visited = {path}
+    while len(visited) <= MAX_LINK_HOPS + 1:
         found = _entry_at(view, requested_path, path, folder=folder)
         if not _may_read(view, found, access):
             raise not_found_error(requested_path)
@@ -59,9 +59,9 @@ def find(
         target = resolve_link(path, found.visible.winner.target)
         if target is None:
             raise NotFoundError(f"{path} is a symlink that leads nowhere")
-        if target in passed:
+        if target in visited:
             raise BadRequestError(f"{requested_path} is a symlink that leads back to itself")
-        passed.add(target)
+        visited.add(target)
         path = target
     raise BadRequestError(f"{requested_path} leads through more than {MAX_LINK_HOPS} symlinks")
 
