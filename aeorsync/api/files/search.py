@@ -131,8 +131,8 @@ async def search(call: Call) -> Json[SearchReply]:
     )
     parse_query(search_request.words)  # reject an invalid query before queuing
     after = query.text("after")
-    usual = "all" if call.node.repository.placement.is_limited and not after else "own"
-    if query.choice("nodes", ("own", "all"), usual) == "all":
+    default = "all" if call.node.repository.placement.is_limited and not after else "own"
+    if query.choice("nodes", ("own", "all"), default) == "all":
         if after:
             raise BadRequestError("nodes=all returns a single page: omit after")
         return json_response(await _search_all_nodes(call, index, search_request))
@@ -148,7 +148,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
     await admit_caller(call)
     request = await call.body(NodeSearch)
     index = _index(call.node)
-    given = scope_of_caller(call).access
+    peer_access = scope_of_caller(call).access
     own = rules.Access.of(
         [pair for rule in layer for pair in rule.items()] for layer in request.rules
     )
@@ -157,7 +157,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
         folder=paths.parse(request.folder),
         looks=request.kind,
         limit=min(max(1, request.limit), MAX_FOUND),
-        access=rules.Access((*own.layers, *given.layers), given.is_nobody),
+        access=rules.Access((*own.layers, *peer_access.layers), peer_access.is_nobody),
     )
     await index.prepare()
     return await walk_response(
@@ -252,9 +252,9 @@ def _merge_ranked_lists(lists: Sequence[Sequence[Match]]) -> list[Match]:
     scores: dict[str, float] = {}
     first: dict[str, Match] = {}
     for found in lists:
-        for place, match in enumerate(found, 1):
+        for rank, match in enumerate(found, 1):
             path = match.entry.path
-            scores[path] = scores.get(path, 0) + 1 / (_RANK + place)
+            scores[path] = scores.get(path, 0) + 1 / (_RANK + rank)
             first.setdefault(path, match)
     best = sorted(scores, key=lambda path: (-scores[path], path))
     return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
