@@ -109,14 +109,14 @@ async def delete(call: Call) -> Json[DeletedReply]:
     conditions = etag_headers.write_conditions(call.node, path, call.headers())
 
     def operation(draft: Draft) -> None:
-        sight = draft.live(path)
-        if sight is None or sight.winner.kind != Kind.SYMLINK:
+        visible = draft.live(path)
+        if visible is None or visible.winner.kind != Kind.SYMLINK:
             raise _no_symlink(path)
         operations.delete(draft, path, conditions=conditions)
 
-    gone = DeletedReply(deleted=True, path=path.removeprefix("/"), entry_type="symlink")
+    reply = DeletedReply(deleted=True, path=path.removeprefix("/"), entry_type="symlink")
     return await call.commit(
-        lambda by: call.node.tree.commit(operation, by), lambda _: json_response(gone)
+        lambda by: call.node.tree.commit(operation, by), lambda _: json_response(reply)
     )
 
 
