@@ -250,23 +250,23 @@ def _held_content(node: Node, path: TreePath) -> Content | None:
 async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     """Restore the entry last deleted at a path, and everything that was deleted with it."""
     node, access = call.node, call.caller.access
-    found, is_there = await bridge.run(_find_deleted, node, path, access)
+    found, exists = await bridge.run(_find_deleted, node, path, access)
     wanted = [one for one in found if access.may(one[0], Op.CREATE)]
     if not wanted:
-        if is_there:
+        if exists:
             raise ConflictError(f"{path} is not deleted on the server; nothing was changed")
         raise operations.nothing_deleted(path)
     contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
         await node.member.past.fetch_contents(list(contents))
-    sound = {content for content in contents if await _is_intact(node, content)}
+    intact = {content for content in contents if await _is_intact(node, content)}
     missing: list[str] = []
-    back: list[Deleted] = []
+    restorable: list[Deleted] = []
     for at, version in wanted:
-        if version.kind == Kind.FILE and version.content not in sound:
+        if version.kind == Kind.FILE and version.content not in intact:
             missing.append(at)
         else:
-            back.append((at, version))
+            restorable.append((at, version))
 
     def reply(result: tuple[list[str], list[str], list[str]]) -> Json[RestoredReply]:
         done, taken, private = result
@@ -282,18 +282,18 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
             )
         )
 
-    operation = partial(_restore_all, deleted=back, access=access)
+    operation = partial(_restore_all, deleted=restorable, access=access)
     return await call.commit(lambda by: node.repository.commit(operation, by), reply)
 
 
 def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[Deleted], bool]:
     """Return the entries deleted together, and whether the caller sees a folder there."""
     with node.repository.view() as view:
-        sight = view.sight(path)
-        if path == ROOT or (sight is not None and sight.winner.kind != Kind.DIRECTORY):
+        visible = view.sight(path)
+        if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
         refuse_restore(view, path)
-        return deleted_with(view, path), sight is not None and access.may_enter(path)
+        return deleted_with(view, path), visible is not None and access.may_enter(path)
 
 
 def _path_exists_error(path: TreePath) -> ConflictError:
@@ -317,17 +317,17 @@ def _restore_all(
     Returns the restored paths, the paths that are blocked, and the private folders that were
     skipped.
     """
-    left, private = paths_to_skip(
+    skipped, private = paths_to_skip(
         draft.view, {at: one.kind == Kind.DIRECTORY for at, one in deleted}
     )
     done: list[str] = []
     taken: list[str] = []
     for one in deleted:
-        if one[0] in left:
+        if one[0] in skipped:
             continue
-        is_back = _restore_entry(draft, one, access)
-        if is_back or access.may_know(one[0]):
-            (done if is_back else taken).append(one[0])
+        is_restored = _restore_entry(draft, one, access)
+        if is_restored or access.may_know(one[0]):
+            (done if is_restored else taken).append(one[0])
     if taken and not done:
         raise _path_exists_error(TreePath(taken[0]))
     return done, taken, [*private]
