@@ -318,13 +318,13 @@ def _operation(
 
 
 async def _receive(
-    upload: Upload, head: bytes, body: UploadBody, share: MemoryReservation
+    upload: Upload, head: bytes, body: UploadBody, memory: MemoryReservation
 ) -> Content:
     """Store a body as it arrives, in smaller pieces if memory is low.
 
     ``head`` already counts toward the request's memory.
     """
-    share.reserve(UPLOAD_COST)
+    memory.reserve(UPLOAD_COST)
     pieces, size, held, holding = [head], len(head), len(head), 0
     feeding: asyncio.Task[None] | None = None
     try:
@@ -332,12 +332,12 @@ async def _receive(
             piece = await body.next()
             pieces.append(piece)
             size += len(piece)
-            has_room = share.try_reserve(len(piece))
-            held += len(piece) * has_room
-            if size >= PIECE or not has_room:
+            is_reserved = memory.try_reserve(len(piece))
+            held += len(piece) * is_reserved
+            if size >= PIECE or not is_reserved:
                 if feeding is not None:
                     await feeding
-                    share.release(holding)
+                    memory.release(holding)
                 feeding = asyncio.create_task(bridge.run(_feed, upload, pieces))
                 pieces, size, held, holding = [], 0, 0, held
         if feeding is not None:
@@ -412,19 +412,19 @@ class Checksums:
             self._add("Content-MD5", hashlib.md5(usedforsecurity=False), _from_base64, text)
         for field in ("Content-Digest", "Repr-Digest"):
             for name, text in _DIGEST.findall(headers.get(field.lower().encode(), b"")):
-                made = hashlib.new(name.decode().replace("-", ""))
-                self._add(field, made, _from_base64, text)
+                running = hashlib.new(name.decode().replace("-", ""))
+                self._add(field, running, _from_base64, text)
         for name, text in _OF_OWNCLOUD.findall(headers.get(b"oc-checksum", b"")):
-            made = hashlib.new(name.decode().lower(), usedforsecurity=False)
-            self._add("OC-Checksum", made, a2b_hex, text)
+            running = hashlib.new(name.decode().lower(), usedforsecurity=False)
+            self._add("OC-Checksum", running, a2b_hex, text)
         if text := headers.get(b"x-aeorsync-content-hash"):
             self._add("X-AeorSync-Content-Hash", hasher(), a2b_hex, text.strip())
 
     def _add(
-        self, field: str, made: _Hasher, decode: Callable[[bytes], bytes], text: bytes
+        self, field: str, running: _Hasher, decode: Callable[[bytes], bytes], text: bytes
     ) -> None:
         try:
-            self._expected.append((field, made, decode(text)))
+            self._expected.append((field, running, decode(text)))
         except Error as error:
             raise BadRequestError(
                 f"{field} is not a valid checksum; nothing was stored"
@@ -432,13 +432,13 @@ class Checksums:
 
     def update(self, data: bytes) -> None:
         """Add the next bytes of the body to the checksums."""
-        for _, made, _ in self._expected:
-            made.update(data)
+        for _, running, _ in self._expected:
+            running.update(data)
 
     def check(self) -> None:
         """Reject a body that does not match a checksum. Call this after the whole body."""
-        for field, made, wanted in self._expected:
-            if made.digest() != wanted:
+        for field, running, expected in self._expected:
+            if running.digest() != expected:
                 raise BadRequestError(
                     f"the body does not have the checksum in {field}; nothing was stored. Send it"
                     " again"
