@@ -346,7 +346,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
             raise NotFoundError("there is no such user")
         changes["user_id"] = patch.user_id
 
-    def changed(old: KeyRecord) -> KeyRecord:
+    def apply_changes(old: KeyRecord) -> KeyRecord:
         if old.public_link is not None and "rules" in changes:
             raise BadRequestError("the rules of a public link follow from its path")
         if old.public_link is None and "user_id" in changes:
@@ -366,7 +366,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
     if not changes:
         raise BadRequestError("specify what to change: label, rules or expires_in_days")
     return await call.commit(
-        lambda by: call.node.accounts.change(key_id, changed, by),
+        lambda by: call.node.accounts.change(key_id, apply_changes, by),
         lambda record: json_response(
             KeyUpdated(
                 updated=True,
