@@ -186,7 +186,7 @@ class App:
             response = await forward_if_needed(node, match.endpoint, scope)
             if response is not None:
                 return response
-        call = await self._identify(node, match, scope, receive, stack)
+        call = await self._authenticate_call(node, match, scope, receive, stack)
         try:
             return await _dispatch(call, match.endpoint, scope)
         except LostChunkError as error:
@@ -200,7 +200,7 @@ class App:
                 raise
             return response
 
-    async def _identify(
+    async def _authenticate_call(
         self, node: Node, match: Match, scope: Scope, receive: Receive, stack: ExitStack
     ) -> Call:
         """Authenticate the caller, check its access to the endpoint, and return the call."""
