@@ -295,7 +295,7 @@ class _Sender:
     async def __call__(self, message: Message) -> None:
         if message["type"] == "http.response.start":
             self.is_started = True
-            self._count(message["status"])
+            self._record_metrics(message["status"])
             if not is_forwarded(self._scope):  # otherwise the forwarding process adds them
                 if message["status"] == UnauthorizedError.status:
                     self._fields += auth_challenges(self._scope)
@@ -307,7 +307,7 @@ class _Sender:
             message["body"] = b""
         await self._send(message)
 
-    def _count(self, status: int) -> None:
+    def _record_metrics(self, status: int) -> None:
         if self._node is not None:
             seconds = self._node.wall.monotonic() - self._began
             self._node.counters.record_request(self._method, status, seconds)
