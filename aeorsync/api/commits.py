@@ -192,7 +192,7 @@ class CommitChunks:
 
     plans: list[FilePlan] = field(default_factory=list)
     # The media type of each file, as declared or by its name. None if it depends on the content.
-    stated: list[str | None] = field(default_factory=list)
+    declared_types: list[str | None] = field(default_factory=list)
     whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
     # Chunks whose first bytes decide the media type of a file.
     heads: set[bytes] = field(default_factory=set)
@@ -217,7 +217,7 @@ class CommitChunks:
                 raise
             names = plan.chunks
             self.plans.append(plan)
-            self.stated.append(kind)
+            self.declared_types.append(kind)
             self.awaited.update(names)
             if len(names) == 1:
                 self.whole.add(names[0])
@@ -516,7 +516,7 @@ def _media_types(
     nothing = media_types.type_of_bytes(b"")
     return [
         kind or (detected.get(plan.chunks[0], media_types.UNKNOWN) if plan.chunks else nothing)
-        for plan, kind in zip(plans, chunks.stated, strict=True)
+        for plan, kind in zip(plans, chunks.declared_types, strict=True)
     ]
 
 
