@@ -193,7 +193,7 @@ class CommitChunks:
     plans: list[FilePlan] = field(default_factory=list)
     # The media type of each file, as declared or by its name. None if it depends on the content.
     declared_types: list[str | None] = field(default_factory=list)
-    whole: set[bytes] = field(default_factory=set)  # chunks that are whole files
+    single_chunk_files: set[bytes] = field(default_factory=set)  # chunks that are whole files
     # Chunks whose first bytes decide the media type of a file.
     heads: set[bytes] = field(default_factory=set)
     # Content hashes of the ``single_chunk_files`` that have arrived.
@@ -220,7 +220,7 @@ class CommitChunks:
             self.declared_types.append(kind)
             self.awaited.update(names)
             if len(names) == 1:
-                self.whole.add(names[0])
+                self.single_chunk_files.add(names[0])
             if names and kind is None:
                 self.heads.add(names[0])
 
@@ -229,7 +229,7 @@ class CommitChunks:
         for chunk, plain in zip(chunks, taken.plain, strict=True):
             name = chunk.id
             self.awaited.discard(name)
-            if name in self.whole:
+            if name in self.single_chunk_files:
                 self.hashes[name] = content_hash(plain)
             if name in self.heads:
                 self.kinds[name] = media_types.type_of_bytes(plain)
