@@ -195,7 +195,7 @@ class CommitChunks:
     declared_types: list[str | None] = field(default_factory=list)
     single_chunk_files: set[bytes] = field(default_factory=set)  # chunks that are whole files
     # Chunks whose first bytes decide the media type of a file.
-    heads: set[bytes] = field(default_factory=set)
+    first_chunks: set[bytes] = field(default_factory=set)
     # Content hashes of the ``single_chunk_files`` that have arrived.
     hashes: dict[bytes, bytes] = field(default_factory=dict)
     # Media types of the ``first_chunks`` that have arrived.
@@ -222,7 +222,7 @@ class CommitChunks:
             if len(names) == 1:
                 self.single_chunk_files.add(names[0])
             if names and kind is None:
-                self.heads.add(names[0])
+                self.first_chunks.add(names[0])
 
     def note(self, chunks: Sequence[StoredChunk], taken: Taken) -> None:
         """Record the metadata of chunks that were verified and stored."""
@@ -231,7 +231,7 @@ class CommitChunks:
             self.awaited.discard(name)
             if name in self.single_chunk_files:
                 self.hashes[name] = content_hash(plain)
-            if name in self.heads:
+            if name in self.first_chunks:
                 self.kinds[name] = media_types.type_of_bytes(plain)
 
 
@@ -509,7 +509,7 @@ def _media_types(
     repository: Repository, plans: Sequence[FilePlan], chunks: CommitChunks
 ) -> list[str]:
     """Return the media type to store with each file."""
-    detected, unseen = dict(chunks.kinds), sorted(chunks.heads.difference(chunks.kinds))
+    detected, unseen = dict(chunks.kinds), sorted(chunks.first_chunks.difference(chunks.kinds))
     for at in range(0, len(unseen), _HEADS):
         for name, data in plain_chunks(repository, unseen[at : at + _HEADS]).items():
             detected[name] = media_types.type_of_bytes(data)
