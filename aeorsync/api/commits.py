@@ -199,7 +199,7 @@ class CommitChunks:
     # Content hashes of the ``single_chunk_files`` that have arrived.
     hashes: dict[bytes, bytes] = field(default_factory=dict)
     # Media types of the ``first_chunks`` that have arrived.
-    kinds: dict[bytes, str] = field(default_factory=dict)
+    detected_types: dict[bytes, str] = field(default_factory=dict)
     awaited: set[bytes] = field(default_factory=set)  # chunks that have not arrived
 
     def expect(self, request: CommitRequest) -> None:
@@ -232,7 +232,7 @@ class CommitChunks:
             if name in self.single_chunk_files:
                 self.hashes[name] = content_hash(plain)
             if name in self.first_chunks:
-                self.kinds[name] = media_types.type_of_bytes(plain)
+                self.detected_types[name] = media_types.type_of_bytes(plain)
 
 
 async def _read_framed_commit(
@@ -509,7 +509,7 @@ def _media_types(
     repository: Repository, plans: Sequence[FilePlan], chunks: CommitChunks
 ) -> list[str]:
     """Return the media type to store with each file."""
-    detected, unseen = dict(chunks.kinds), sorted(chunks.first_chunks.difference(chunks.kinds))
+    detected, unseen = dict(chunks.detected_types), sorted(chunks.first_chunks.difference(chunks.detected_types))
     for at in range(0, len(unseen), _HEADS):
         for name, data in plain_chunks(repository, unseen[at : at + _HEADS]).items():
             detected[name] = media_types.type_of_bytes(data)
