@@ -117,7 +117,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             request = await bridge.run(_parse_json, call, body, chunks)
             _identify_request(call, request, body)
         await call.stop_if_retry()
-        denied = chunks.awaited
+        denied = chunks.pending
         if denied:
             denied = denied - await node.files.chunk_access.filter_committable(
                 caller.owner, caller.access, denied
@@ -200,7 +200,7 @@ class CommitChunks:
     hashes: dict[bytes, bytes] = field(default_factory=dict)
     # Media types of the ``first_chunks`` that have arrived.
     detected_types: dict[bytes, str] = field(default_factory=dict)
-    awaited: set[bytes] = field(default_factory=set)  # chunks that have not arrived
+    pending: set[bytes] = field(default_factory=set)  # chunks that have not arrived
 
     def expect(self, request: CommitRequest) -> None:
         """Record which chunks the files of a request need. Call this once, before they arrive."""
@@ -218,7 +218,7 @@ class CommitChunks:
             names = plan.chunks
             self.plans.append(plan)
             self.declared_types.append(kind)
-            self.awaited.update(names)
+            self.pending.update(names)
             if len(names) == 1:
                 self.single_chunk_files.add(names[0])
             if names and kind is None:
@@ -228,7 +228,7 @@ class CommitChunks:
         """Record the metadata of chunks that were verified and stored."""
         for chunk, plain in zip(chunks, taken.plain, strict=True):
             name = chunk.id
-            self.awaited.discard(name)
+            self.pending.discard(name)
             if name in self.single_chunk_files:
                 self.hashes[name] = content_hash(plain)
             if name in self.first_chunks:
