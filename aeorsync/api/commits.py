@@ -202,7 +202,7 @@ class CommitChunks:
     detected_types: dict[bytes, str] = field(default_factory=dict)
     pending: set[bytes] = field(default_factory=set)  # chunks that have not arrived
 
-    def expect(self, request: CommitRequest) -> None:
+    def register_files(self, request: CommitRequest) -> None:
         """Record which chunks the files of a request need. Call this once, before they arrive."""
         made = len(request.folders) + len(request.files) + len(request.links)
         if not (count := len(request.deletes) + made):
@@ -268,7 +268,7 @@ async def _first(batches: AsyncIterator[list[Frame]]) -> tuple[Frame, list[Frame
 
 def _parse_json(call: Call, body: bytes, chunks: CommitChunks) -> CommitRequest:
     request = call.parse(body, CommitRequest)
-    chunks.expect(request)
+    chunks.register_files(request)
     return request
 
 
@@ -300,7 +300,7 @@ def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
     except UNREADABLE:
         # This path is slower, but gives a more specific error.
         request = convert_json(_plain(frame.payload), CommitRequest)
-    chunks.expect(request)
+    chunks.register_files(request)
     return request
 
 
