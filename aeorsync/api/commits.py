@@ -554,7 +554,7 @@ class _CommitOperation:
         """Make the changes; see `storage.changes.origins.run`. Runs in the writer thread."""
         outcome = origins.run(draft, self.node.accounts.public_links, self.changes, self.origins)
         covers_all = all(done.is_alone for done in outcome.puts)
-        self.draft = draft if covers_all and self._begins_on(draft) else None
+        self.draft = draft if covers_all and self._is_client_at_head(draft) else None
         self.reply = _reply(self.node, outcome, len(self.request.files))
         self.response = json_response(self.reply)
         return outcome
@@ -570,7 +570,7 @@ class _CommitOperation:
         root_hash, above = end
         return json_response(msgspec.structs.replace(self.reply, root_hash=root_hash, above=above))
 
-    def _begins_on(self, draft: Draft) -> bool:
+    def _is_client_at_head(self, draft: Draft) -> bool:
         since = self.request.since_root_hash
         return since is not None and since == self._position(draft.view.head)
 
