@@ -565,7 +565,7 @@ class _CommitOperation:
 
     def add_position(self, response: Json[CommitReply]) -> Json[CommitReply]:
         """Return the response with the position, once the commit is durable. Blocking."""
-        if self.reply is None or (end := self._end(self.reply)) is None:
+        if self.reply is None or (end := self._position_after_commit(self.reply)) is None:
             return response
         root_hash, above = end
         return json_response(msgspec.structs.replace(self.reply, root_hash=root_hash, above=above))
@@ -577,7 +577,7 @@ class _CommitOperation:
     def _position(self, head: Head) -> str:
         return self.positions.position_at_head(head, self.node.repository.epoch)
 
-    def _end(self, reply: CommitReply) -> tuple[str, tuple[str, ...]] | None:
+    def _position_after_commit(self, reply: CommitReply) -> tuple[str, tuple[str, ...]] | None:
         """Return the position and implicitly created folders, or None if they are unknown."""
         puts = (*reply.folders, *reply.files, *reply.links)
         if self.draft is None or any(done.conflict for done in (*reply.deletes, *puts)):

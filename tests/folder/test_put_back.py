@@ -49,7 +49,7 @@ def killed_after_commit(who: Person) -> None:
             answered.append(path)
 
     # The server has more changes than the commit response reports.
-    more = patch.object(commits._CommitOperation, "_end", lambda *_: None)
+    more = patch.object(commits._CommitOperation, "_position_after_commit", lambda *_: None)
     with more, patch.object(who, "hook", hook), pytest.raises(KilledError):
         who.sync()
 
