@@ -109,7 +109,7 @@ class _Filter:
         """Whether the client requested events of this type, which has no path."""
         return self.folder is None and self.accepts(kind)
 
-    def may_take(self, row: Change) -> bool:
+    def accepts_row(self, row: Change) -> bool:
         """Whether the client may receive an event for this feed row."""
         if is_system_key(row.key):
             return self.is_unrestricted and self.folder in {None, ROOT}
@@ -279,7 +279,7 @@ class _Reader:
 
         def read() -> list[bytes]:
             found = read_past(
-                repository, self._position, event_filter.may_take, event_filter.choose
+                repository, self._position, event_filter.accepts_row, event_filter.choose
             )
             with closing(found):
                 return list(islice(found, count))
