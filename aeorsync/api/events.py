@@ -116,7 +116,7 @@ class _Filter:
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
         return any(map(self.accepts, kinds)) and self.has(from_key(row.key))
 
-    def choose(self, event: FileEvent) -> bytes | None:
+    def filter_event(self, event: FileEvent) -> bytes | None:
         """Return an event with only the client's paths, or None if there are none."""
         if not self.accepts(event.kind):
             return None
@@ -279,7 +279,7 @@ class _Reader:
 
         def read() -> list[bytes]:
             found = read_past(
-                repository, self._position, event_filter.accepts_row, event_filter.choose
+                repository, self._position, event_filter.accepts_row, event_filter.filter_event
             )
             with closing(found):
                 return list(islice(found, count))
@@ -303,7 +303,7 @@ class _Reader:
         if page is None:
             return (self.reset(),)
         self._position = page.end
-        return filter(None, map(self._wanted.choose, page.news))
+        return filter(None, map(self._wanted.filter_event, page.news))
 
     def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
