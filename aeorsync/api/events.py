@@ -122,12 +122,12 @@ class _Filter:
             return None
         if self.is_unrestricted and self.folder in {None, ROOT}:
             return event.serialized
-        event_id = self.mark(event.seq, event.epoch)
+        event_id = self.event_id(event.seq, event.epoch)
         root = "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
         data = event.filtered(self.has, self.positions.access.may_know, event_id, root)
         return None if data is None else format_event(event.kind, data, event_id)
 
-    def mark(self, seq: int, epoch: int) -> str:
+    def event_id(self, seq: int, epoch: int) -> str:
         """Return the event id for a row of the feed."""
         return (
             format_event_id(seq, epoch)
@@ -340,7 +340,7 @@ class _Reader:
         return [self._format("metrics", self._node.wall.now_ms(), stats)]
 
     def _mark(self) -> str:
-        return self._wanted.mark(self._position, self._node.repository.epoch)
+        return self._wanted.event_id(self._position, self._node.repository.epoch)
 
     def reset(self) -> bytes:
         """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
