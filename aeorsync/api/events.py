@@ -135,7 +135,7 @@ class _Filter:
             else self.positions.encrypt_row(seq, epoch)
         )
 
-    def row(self, repository: Repository, text: str) -> int:
+    def resume_position(self, repository: Repository, text: str) -> int:
         """Return the feed row of an event id, or `_LOST` if the stream cannot resume from it."""
         position = _parse(text) if self.is_unrestricted else self.positions.decrypt_row(text)
         if position is None:
@@ -188,7 +188,7 @@ async def listen(call: Call) -> Response:
     stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
     position = (
-        None if since is None else await bridge.run(event_filter.row, call.node.repository, since)
+        None if since is None else await bridge.run(event_filter.resume_position, call.node.repository, since)
     )
     past = min(query.integer("last", 0, 0) or 0, MAX_PAST) if position is None else 0
     return EventStream(_stream(call, event_filter, position, past), keepalive_interval(call))
