@@ -114,7 +114,7 @@ class _Filter:
         if is_system_key(row.key):
             return self.is_unrestricted and self.folder in {None, ROOT}
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
-        return any(map(self.accepts, kinds)) and self.has(from_key(row.key))
+        return any(map(self.accepts, kinds)) and self.accepts_path(from_key(row.key))
 
     def filter_event(self, event: FileEvent) -> bytes | None:
         """Return an event with only the client's paths, or None if there are none."""
@@ -124,7 +124,7 @@ class _Filter:
             return event.serialized
         event_id = self.event_id(event.seq, event.epoch)
         root = "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
-        data = event.filtered(self.has, self.positions.access.may_know, event_id, root)
+        data = event.filtered(self.accepts_path, self.positions.access.may_know, event_id, root)
         return None if data is None else format_event(event.kind, data, event_id)
 
     def event_id(self, seq: int, epoch: int) -> str:
@@ -143,7 +143,7 @@ class _Filter:
         seq, epoch = position
         return seq if repository.has_feed_since(epoch, seq) else _LOST
 
-    def has(self, path: TreePath) -> bool:
+    def accepts_path(self, path: TreePath) -> bool:
         """Whether the client requested events about a path and may receive them."""
         is_in_folder = self.folder is None or is_inside(path, self.folder)
         return is_in_folder and self.positions.access.may(path, Op.READ)
@@ -329,7 +329,7 @@ class _Reader:
     def _may_receive(self, one: TransientEvent) -> bool:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
-            return self._wanted.accepts(one.kind) and self._wanted.has(one.payload.links[0].path)
+            return self._wanted.accepts(one.kind) and self._wanted.accepts_path(one.payload.links[0].path)
         return self._sees_all and self._wanted.accepts_pathless(one.kind)
 
     async def figures(self) -> list[bytes]:
