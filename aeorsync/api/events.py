@@ -249,7 +249,7 @@ class _Reader:
     def __init__(self, call: Call, event_filter: _Filter, position: int | None) -> None:
         node = self._node = call.node
         self._sees_all = call.caller.is_root and call.caller.access.is_everything
-        self._wanted = event_filter
+        self._filter = event_filter
         if node.bus not in _feed_readers:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
@@ -260,7 +260,7 @@ class _Reader:
 
     def initial_event(self) -> bytes:
         """Return the first event, or a comment with the position if it is filtered out."""
-        if not self._wanted.accepts_pathless("server_ready"):
+        if not self._filter.accepts_pathless("server_ready"):
             return format_position(self._mark())
         now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
         payload = {
@@ -275,7 +275,7 @@ class _Reader:
         """Return the last events before the client's position, oldest first, and the position."""
         if not count:
             return []
-        event_filter, repository = self._wanted, self._node.repository
+        event_filter, repository = self._filter, self._node.repository
 
         def read() -> list[bytes]:
             found = read_past(
@@ -303,17 +303,17 @@ class _Reader:
         if page is None:
             return (self.reset(),)
         self._position = page.end
-        return filter(None, map(self._wanted.filter_event, page.news))
+        return filter(None, map(self._filter.filter_event, page.news))
 
     def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
         after, self._cycle = self._cycle, self._node.sync_stats.number
-        if after == self._cycle or not self._wanted.is_unrestricted:
+        if after == self._cycle or not self._filter.is_unrestricted:
             return []
         return [
             self._format(event.kind, event.at_ms, event.payload)
             for event in self._node.sync_stats.events
-            if event.number > after and self._wanted.accepts_pathless(event.kind)
+            if event.number > after and self._filter.accepts_pathless(event.kind)
         ]
 
     def bulletins(self) -> list[bytes]:
@@ -329,18 +329,18 @@ class _Reader:
     def _may_receive(self, one: TransientEvent) -> bool:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
-            return self._wanted.accepts(one.kind) and self._wanted.accepts_path(one.payload.links[0].path)
-        return self._sees_all and self._wanted.accepts_pathless(one.kind)
+            return self._filter.accepts(one.kind) and self._filter.accepts_path(one.payload.links[0].path)
+        return self._sees_all and self._filter.accepts_pathless(one.kind)
 
     async def figures(self) -> list[bytes]:
         """Return an event with the node's statistics, only for root without rules."""
-        if not (self._sees_all and self._wanted.accepts_pathless("metrics")):
+        if not (self._sees_all and self._filter.accepts_pathless("metrics")):
             return []
         stats = await recent_stats(self._node)
         return [self._format("metrics", self._node.wall.now_ms(), stats)]
 
     def _mark(self) -> str:
-        return self._wanted.event_id(self._position, self._node.repository.epoch)
+        return self._filter.event_id(self._position, self._node.repository.epoch)
 
     def reset(self) -> bytes:
         """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
@@ -350,7 +350,7 @@ class _Reader:
 
     def beat(self, heartbeat: Heartbeat) -> bytes:
         """Return the heartbeat, or a comment with the position if it is filtered out."""
-        if not self._wanted.accepts_pathless("heartbeat"):
+        if not self._filter.accepts_pathless("heartbeat"):
             return format_position(self._mark())
         return self._format("heartbeat", heartbeat.clock.construct_time, heartbeat)
 
