@@ -248,7 +248,7 @@ class _Reader:
 
     def __init__(self, call: Call, event_filter: _Filter, position: int | None) -> None:
         node = self._node = call.node
-        self._sees_all = call.caller.is_root and call.caller.access.is_everything
+        self._is_unrestricted_root = call.caller.is_root and call.caller.access.is_everything
         self._filter = event_filter
         if node.bus not in _feed_readers:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
@@ -330,11 +330,11 @@ class _Reader:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
             return self._filter.accepts(one.kind) and self._filter.accepts_path(one.payload.links[0].path)
-        return self._sees_all and self._filter.accepts_pathless(one.kind)
+        return self._is_unrestricted_root and self._filter.accepts_pathless(one.kind)
 
     async def figures(self) -> list[bytes]:
         """Return an event with the node's statistics, only for root without rules."""
-        if not (self._sees_all and self._filter.accepts_pathless("metrics")):
+        if not (self._is_unrestricted_root and self._filter.accepts_pathless("metrics")):
             return []
         stats = await recent_stats(self._node)
         return [self._format("metrics", self._node.wall.now_ms(), stats)]
