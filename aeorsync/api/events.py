@@ -253,7 +253,7 @@ class _Reader:
         if node.bus not in _feed_readers:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
-        self._cycle = node.sync_stats.number
+        self._last_cycle = node.sync_stats.number
         self._bulletin = node.transient_events.number
         # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
         self._position = node.repository.head.seq if position is None else position
@@ -307,8 +307,8 @@ class _Reader:
 
     def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""
-        after, self._cycle = self._cycle, self._node.sync_stats.number
-        if after == self._cycle or not self._filter.is_unrestricted:
+        after, self._last_cycle = self._last_cycle, self._node.sync_stats.number
+        if after == self._last_cycle or not self._filter.is_unrestricted:
             return []
         return [
             self._format(event.kind, event.at_ms, event.payload)
