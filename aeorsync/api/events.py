@@ -254,7 +254,7 @@ class _Reader:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
         self._last_cycle = node.sync_stats.number
-        self._bulletin = node.transient_events.number
+        self._last_transient = node.transient_events.number
         # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
         self._position = node.repository.head.seq if position is None else position
 
@@ -318,8 +318,8 @@ class _Reader:
 
     def bulletins(self) -> list[bytes]:
         """Return the transient events since the last call that the client may receive."""
-        found = self._node.transient_events.events_after(self._bulletin)
-        self._bulletin = self._node.transient_events.number
+        found = self._node.transient_events.events_after(self._last_transient)
+        self._last_transient = self._node.transient_events.number
         return [
             self._format(one.kind, one.at_ms, one.payload)
             for one in found
