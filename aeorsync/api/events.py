@@ -227,7 +227,7 @@ async def _stream(
         watch = StreamWatcher(call, listener)
         reader = _Reader(call, event_filter, position)
         yield reader.initial_event()
-        for event in [reader.reset()] if position == _LOST else await reader.past(past):
+        for event in [reader.reset()] if position == _LOST else await reader.past_events(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
             events = chain(await reader.news(), reader.sync_cycle_events(), reader.bulletins())
@@ -271,7 +271,7 @@ class _Reader:
         }
         return self._format("server_ready", now_ms, payload)
 
-    async def past(self, count: int) -> list[bytes]:
+    async def past_events(self, count: int) -> list[bytes]:
         """Return the last events before the client's position, oldest first, and the position."""
         if not count:
             return []
