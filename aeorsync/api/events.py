@@ -230,7 +230,7 @@ async def _stream(
         for event in [reader.reset()] if position == _LOST else await reader.past_events(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
-            events = chain(await reader.news(), reader.sync_cycle_events(), reader.bulletins())
+            events = chain(await reader.read_file_events(), reader.sync_cycle_events(), reader.bulletins())
             if not await watch.may_send():
                 return
             for event in events:
@@ -292,7 +292,7 @@ class _Reader:
         """Whether the feed has unread rows."""
         return self._position < self._node.repository.head.seq
 
-    async def news(self) -> Iterable[bytes]:
+    async def read_file_events(self) -> Iterable[bytes]:
         """Read the next page of the feed and return its events for the client.
 
         Each event is serialized only when it is sent, so a slow client uses no extra memory.
