@@ -230,7 +230,7 @@ async def _stream(
         for event in [reader.reset()] if position == _LOST else await reader.past_events(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
-            events = chain(await reader.read_file_events(), reader.sync_cycle_events(), reader.bulletins())
+            events = chain(await reader.read_file_events(), reader.sync_cycle_events(), reader.transient_events())
             if not await watch.may_send():
                 return
             for event in events:
@@ -316,7 +316,7 @@ class _Reader:
             if event.number > after and self._filter.accepts_pathless(event.kind)
         ]
 
-    def bulletins(self) -> list[bytes]:
+    def transient_events(self) -> list[bytes]:
         """Return the transient events since the last call that the client may receive."""
         found = self._node.transient_events.events_after(self._last_transient)
         self._last_transient = self._node.transient_events.number
