@@ -239,7 +239,7 @@ async def _stream(
                 yield wakeup.keepalive
             if wakeup.heartbeat is not None:
                 yield reader.beat(wakeup.heartbeat)
-                for event in await reader.figures():
+                for event in await reader.metrics_events():
                     yield event
 
 
@@ -332,7 +332,7 @@ class _Reader:
             return self._filter.accepts(one.kind) and self._filter.accepts_path(one.payload.links[0].path)
         return self._is_unrestricted_root and self._filter.accepts_pathless(one.kind)
 
-    async def figures(self) -> list[bytes]:
+    async def metrics_events(self) -> list[bytes]:
         """Return an event with the node's statistics, only for root without rules."""
         if not (self._is_unrestricted_root and self._filter.accepts_pathless("metrics")):
             return []
