@@ -261,7 +261,7 @@ class _Reader:
     def initial_event(self) -> bytes:
         """Return the first event, or a comment with the position if it is filtered out."""
         if not self._filter.accepts_pathless("server_ready"):
-            return format_position(self._mark())
+            return format_position(self._current_event_id())
         now_ms, started_ms = self._node.wall.now_ms(), self._node.started_ms
         payload = {
             "status": "ready",
@@ -285,7 +285,7 @@ class _Reader:
                 return list(islice(found, count))
 
         events = await bridge.run(read)
-        return [*reversed(events), format_position(self._mark())]
+        return [*reversed(events), format_position(self._current_event_id())]
 
     @property
     def is_behind(self) -> bool:
@@ -339,7 +339,7 @@ class _Reader:
         stats = await recent_stats(self._node)
         return [self._format("metrics", self._node.wall.now_ms(), stats)]
 
-    def _mark(self) -> str:
+    def _current_event_id(self) -> str:
         return self._filter.event_id(self._position, self._node.repository.epoch)
 
     def reset(self) -> bytes:
@@ -351,10 +351,10 @@ class _Reader:
     def beat(self, heartbeat: Heartbeat) -> bytes:
         """Return the heartbeat, or a comment with the position if it is filtered out."""
         if not self._filter.accepts_pathless("heartbeat"):
-            return format_position(self._mark())
+            return format_position(self._current_event_id())
         return self._format("heartbeat", heartbeat.clock.construct_time, heartbeat)
 
     def _format(self, kind: str, now_ms: int, payload: object) -> bytes:
         return format_event(
-            kind, encode_envelope(kind, self._mark(), now_ms, payload), self._mark()
+            kind, encode_envelope(kind, self._current_event_id(), now_ms, payload), self._current_event_id()
         )
