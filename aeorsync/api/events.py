@@ -2,7 +2,7 @@
 
 File events come from the feed, and an event id is a feed row. A client that reconnects with
 ``Last-Event-ID`` receives the events that it missed. If the feed does not reach back that far, or
-the id is from another database, the client receives a ``reset`` and must list everything again.
+the id is from another database, the client receives a ``reset_event`` and must list everything again.
 The bus only wakes the stream, which then reads the feed. A slow client therefore misses nothing
 and uses no extra memory.
 
@@ -227,7 +227,7 @@ async def _stream(
         watch = StreamWatcher(call, listener)
         reader = _Reader(call, event_filter, position)
         yield reader.initial_event()
-        for event in [reader.reset()] if position == _LOST else await reader.past_events(past):
+        for event in [reader.reset_event()] if position == _LOST else await reader.past_events(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
             events = chain(await reader.read_file_events(), reader.sync_cycle_events(), reader.transient_events())
@@ -301,7 +301,7 @@ class _Reader:
             return ()
         page = await self._feed.page(self._position)
         if page is None:
-            return (self.reset(),)
+            return (self.reset_event(),)
         self._position = page.end
         return filter(None, map(self._filter.filter_event, page.news))
 
@@ -342,8 +342,8 @@ class _Reader:
     def _current_event_id(self) -> str:
         return self._filter.event_id(self._position, self._node.repository.epoch)
 
-    def reset(self) -> bytes:
-        """Skip to the end of the feed and return a ``reset`` event, which no filter hides."""
+    def reset_event(self) -> bytes:
+        """Skip to the end of the feed and return a ``reset_event`` event, which no filter hides."""
         self._position = self._node.repository.head.seq
         reason = "missed events are no longer available; list everything again"
         return self._format("reset", self._node.wall.now_ms(), {"reason": reason})
