@@ -124,7 +124,7 @@ class _Filter:
             return event.serialized
         event_id = self.event_id(event.seq, event.epoch)
         root = "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
-        data = event.filtered(self.accepts_path, self.positions.access.may_know, event_id, root)
+        data = event.encode_filtered(self.accepts_path, self.positions.access.may_know, event_id, root)
         return None if data is None else format_event(event.kind, data, event_id)
 
     def event_id(self, seq: int, epoch: int) -> str:

@@ -185,7 +185,7 @@ class FileEvent:
         """The event id."""
         return format_event_id(self.seq, self.epoch)
 
-    def filtered(
+    def encode_filtered(
         self,
         is_wanted: Callable[[TreePath], bool],
         may_know: Callable[[TreePath], bool],

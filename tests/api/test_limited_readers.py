@@ -151,5 +151,5 @@ def test_conflict_event_is_omitted_for_a_folder_of_only_hidden_files() -> None:
     # Such a folder has no entry of its own, like the folders that AeorDB nodes create.
     inside = {"/a": ("/a/secret",), "/b": ("/b/secret", "/b/known")}
     news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EntryTold, ("/a", "/b", "/c"))), inside=inside)
-    told = news.filtered(lambda _: True, lambda path: "secret" not in path, "1", "")
+    told = news.encode_filtered(lambda _: True, lambda path: "secret" not in path, "1", "")
     assert [entry["path"] for entry in json.loads(told)["payload"]["entries"]] == ["/b", "/c"]
