@@ -303,7 +303,7 @@ class _Reader:
         if page is None:
             return (self.reset_event(),)
         self._position = page.end
-        return filter(None, map(self._filter.filter_event, page.news))
+        return filter(None, map(self._filter.filter_event, page.events))
 
     def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""

@@ -221,7 +221,7 @@ def _without_hidden_target(entry: EntryTold, is_wanted: Callable[[TreePath], boo
 class Page:
     """The events for some rows of the feed."""
 
-    news: list[FileEvent]
+    events: list[FileEvent]
     end: int  # the last row that was read
 
 
