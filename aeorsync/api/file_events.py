@@ -242,10 +242,10 @@ class SharedFeedReader:
             if page is None:
                 page = await bridge.run(read_page, self._repository, after, self._wall.now_ms())
                 if page is not None and page.end > after:
-                    self._remember(after, page)
+                    self._cache_page(after, page)
         return page
 
-    def _remember(self, after: int, page: Page) -> None:
+    def _cache_page(self, after: int, page: Page) -> None:
         self._pages[after] = page
         self._rows += page.end - after
         while len(self._pages) > _PAGES or self._rows > _ROWS:
