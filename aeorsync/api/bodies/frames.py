@@ -92,7 +92,7 @@ class ChunkReceiver:
         """Chunks are durable at the end of the block; without ``flushes``, by the next commit."""
         self._call = call
         self._repository = call.node.repository
-        self._share = memory
+        self._memory = memory
         self._on_stored = on_stored
         self._flushes = flushes
         self._names: list[bytes] = []
@@ -106,7 +106,7 @@ class ChunkReceiver:
     async def take(self, frames: Sequence[Frame]) -> None:
         """Buffer CHUNK and END frames, and store the chunks once there are enough."""
         size = sum(FRAME_COST + len(frame.payload) for frame in frames)
-        self._share.reserve(size + _NAME_COST * len(frames))
+        self._memory.reserve(size + _NAME_COST * len(frames))
         self._size += size
         for kind, payload in frames:
             if kind is Kind.CHUNK:
@@ -119,7 +119,7 @@ class ChunkReceiver:
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
         """Like `take`, for chunks that did not arrive in frames."""
         size = sum(len(chunk.data) for chunk in chunks)
-        self._share.reserve(size + _NAME_COST * len(chunks))
+        self._memory.reserve(size + _NAME_COST * len(chunks))
         self._size += size
         self._waiting += chunks
         if self._size >= _GROUP:
@@ -180,7 +180,7 @@ class ChunkReceiver:
             try:
                 await storing
             finally:
-                self._share.release(self._storing_size)
+                self._memory.release(self._storing_size)
 
     def _store_group(self, group: list[StoredChunk]) -> None:
         try:
