@@ -95,7 +95,7 @@ class ChunkReceiver:
         self._memory = memory
         self._on_stored = on_stored
         self._flushes = flushes
-        self._names: list[bytes] = []
+        self._chunk_ids: list[bytes] = []
         self._waiting: list[StoredChunk] = []
         self._size = 0
         self._storing: asyncio.Task[None] | None = None
@@ -159,12 +159,12 @@ class ChunkReceiver:
             await bridge.run(self._repository.flush)
         caller = self._call.caller
         before = await self._call.node.files.chunk_access.record_uploads(
-            caller.owner, caller.access, self._names
+            caller.owner, caller.access, self._chunk_ids
         )
         if not caller.access.is_everything:
             # A caller with rules must not learn which chunks others have uploaded.
-            self.created = len(set(self._names)) - len(before)
-            self.exists = len(self._names) - self.created
+            self.created = len(set(self._chunk_ids)) - len(before)
+            self.exists = len(self._chunk_ids) - self.created
 
     async def _store(self) -> None:
         await self._wait_stored()
@@ -198,7 +198,7 @@ class ChunkReceiver:
     def _note(self, chunks: Sequence[StoredChunk], result: Taken) -> None:
         self.created += result.created
         self.exists += len(chunks) - result.created
-        self._names += [chunk.id for chunk in chunks]
+        self._chunk_ids += [chunk.id for chunk in chunks]
         if self._on_stored is not None:
             self._on_stored(chunks, result)
 
