@@ -96,7 +96,7 @@ class ChunkReceiver:
         self._on_stored = on_stored
         self._flushes = flushes
         self._chunk_ids: list[bytes] = []
-        self._waiting: list[StoredChunk] = []
+        self._buffered: list[StoredChunk] = []
         self._size = 0
         self._storing: asyncio.Task[None] | None = None
         self._storing_size = 0
@@ -110,7 +110,7 @@ class ChunkReceiver:
         self._size += size
         for kind, payload in frames:
             if kind is Kind.CHUNK:
-                self._waiting.append(StoredChunk(*parse_chunk(payload)))
+                self._buffered.append(StoredChunk(*parse_chunk(payload)))
             elif kind is not Kind.END:
                 raise BadRequestError("a frame does not belong among chunks")
         if self._size >= _GROUP:
@@ -121,7 +121,7 @@ class ChunkReceiver:
         size = sum(len(chunk.data) for chunk in chunks)
         self._memory.reserve(size + _NAME_COST * len(chunks))
         self._size += size
-        self._waiting += chunks
+        self._buffered += chunks
         if self._size >= _GROUP:
             await self._store()
 
@@ -168,7 +168,7 @@ class ChunkReceiver:
 
     async def _store(self) -> None:
         await self._wait_stored()
-        group, self._waiting = self._waiting, []
+        group, self._buffered = self._buffered, []
         self._storing_size, self._size = self._size, 0
         if group:
             self._storing = asyncio.create_task(bridge.run(self._store_group, group))
