@@ -230,7 +230,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
             async for frames in read_frames(call, memory, CHUNK_FRAME):
                 if is_first and frames[0].kind is not Kind.HEADER:
                     raise BadRequestError("the chunks have no header")
-                await receiver.take(frames[1:] if is_first else frames)
+                await receiver.add_frames(frames[1:] if is_first else frames)
                 is_first = False
         return json_response(BatchReply(receiver.created, receiver.exists))
 

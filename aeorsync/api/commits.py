@@ -245,9 +245,9 @@ async def _read_framed_commit(
     request = await bridge.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
     async with ChunkReceiver(call, memory, chunks.note, flushes=False) as receiver:
-        await receiver.take(rest)
+        await receiver.add_frames(rest)
         async for frames in batches:
-            await receiver.take(frames)
+            await receiver.add_frames(frames)
     return request
 
 

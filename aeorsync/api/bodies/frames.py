@@ -103,7 +103,7 @@ class ChunkReceiver:
         self.created = 0  # chunks that this node did not have before
         self.exists = 0  # chunks that this node already had, or that arrived twice
 
-    async def take(self, frames: Sequence[Frame]) -> None:
+    async def add_frames(self, frames: Sequence[Frame]) -> None:
         """Buffer CHUNK and END frames, and store the chunks once there are enough."""
         size = sum(FRAME_COST + len(frame.payload) for frame in frames)
         self._memory.reserve(size + _NAME_COST * len(frames))
@@ -117,7 +117,7 @@ class ChunkReceiver:
             await self._store()
 
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
-        """Like `take`, for chunks that did not arrive in frames."""
+        """Like `add_frames`, for chunks that did not arrive in frames."""
         size = sum(len(chunk.data) for chunk in chunks)
         self._memory.reserve(size + _NAME_COST * len(chunks))
         self._size += size
