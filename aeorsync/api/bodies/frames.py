@@ -141,7 +141,7 @@ class ChunkReceiver:
             except AeorError:
                 await self._store_after_error()
                 raise
-            await self._note_all()
+            await self._flush_and_record()
         elif issubclass(kind, AeorError):
             await self._store_after_error()
         elif self._storing is not None:
@@ -149,11 +149,11 @@ class ChunkReceiver:
 
     async def _store_after_error(self) -> None:
         """Store the chunks that arrived whole before an error."""
-        for step in (self._wait_stored, self._store, self._wait_stored, self._note_all):
+        for step in (self._wait_stored, self._store, self._wait_stored, self._flush_and_record):
             with suppress(AeorError):
                 await step()
 
-    async def _note_all(self) -> None:
+    async def _flush_and_record(self) -> None:
         """Make the chunks durable, and record which caller uploaded them."""
         if self._flushes:
             await bridge.run(self._repository.flush)
