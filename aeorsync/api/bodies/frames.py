@@ -184,18 +184,18 @@ class ChunkReceiver:
 
     def _store_group(self, group: list[StoredChunk]) -> None:
         try:
-            self._note(group, self._repository.take_in(group))
+            self._count_stored(group, self._repository.take_in(group))
         except CorruptError:
             for chunk in group:
                 self._store_one(chunk)
 
     def _store_one(self, chunk: StoredChunk) -> None:
         try:
-            self._note([chunk], self._repository.take_in([chunk]))
+            self._count_stored([chunk], self._repository.take_in([chunk]))
         except CorruptError as error:
             raise chunk_mismatch_error(chunk, error) from error
 
-    def _note(self, chunks: Sequence[StoredChunk], result: Taken) -> None:
+    def _count_stored(self, chunks: Sequence[StoredChunk], result: Taken) -> None:
         self.created += result.created
         self.exists += len(chunks) - result.created
         self._chunk_ids += [chunk.id for chunk in chunks]
