@@ -64,7 +64,7 @@ class Source(Protocol):
     is_ended: bool
     is_light: bool  # whether it does little besides writing; see `SocketWriterProvider`
 
-    def pour(self, sink: ByteSink) -> None:
+    def write_to(self, sink: ByteSink) -> None:
         """Write the next bytes to ``sink``, until it is full or the body ends. Blocking.
 
         Raises:
@@ -91,12 +91,12 @@ class ResumableReader:
         self.is_ended = False
 
     def gather(self) -> bytes:
-        """Return the next batch; empty at the end. Blocking; see `pour` for its errors."""
+        """Return the next batch; empty at the end. Blocking; see `write_to` for its errors."""
         batch = self.batch()
-        self.pour(batch)
+        self.write_to(batch)
         return batch.rest
 
-    def pour(self, sink: ByteSink) -> None:
+    def write_to(self, sink: ByteSink) -> None:
         """See `Source`."""
         start = self._at
         if self._rest is None:
@@ -198,7 +198,7 @@ class FileResponse(Response):
                 break
             async with socket_writers(is_light=pieces.is_light) as socket_writer:
                 sink = socket_writer or pieces.batch()
-                await with_recovery(node, pieces.pour, sink)
+                await with_recovery(node, pieces.write_to, sink)
             body = sink.rest
         await send({"type": "http.response.body", "body": b""})
 

@@ -430,7 +430,7 @@ class StoredFrames:
         self.length = sum(at.stored for at in ranges.values()) + heads + len(END)
         self.is_ended = False
 
-    def pour(self, sink: ByteSink) -> None:
+    def write_to(self, sink: ByteSink) -> None:
         """See `Source`."""
         wants_more = True
         while wants_more and not self.is_ended:
@@ -507,7 +507,7 @@ def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse |
     first = frames.batch()
     first.take(HEADER)
     if frames.length < MIB:
-        frames.pour(first)
+        frames.write_to(first)
     fields = [
         (b"content-type", FRAMES_TYPE.encode()),
         (b"content-length", b"%d" % (len(HEADER) + frames.length)),
