@@ -73,7 +73,7 @@ class Source(Protocol):
             CorruptError: The rest cannot be read.
         """
 
-    def batch(self) -> "Batch":
+    def new_batch(self) -> "Batch":
         """Return an empty sink that is full after one batch."""
 
 
@@ -92,7 +92,7 @@ class ResumableReader:
 
     def gather(self) -> bytes:
         """Return the next batch; empty at the end. Blocking; see `write_to` for its errors."""
-        batch = self.batch()
+        batch = self.new_batch()
         self.write_to(batch)
         return batch.rest
 
@@ -115,7 +115,7 @@ class ResumableReader:
         else:
             self.is_ended = True
 
-    def batch(self) -> "Batch":
+    def new_batch(self) -> "Batch":
         """See `Source`."""
         return Batch(self._batch)
 
@@ -197,7 +197,7 @@ class FileResponse(Response):
             if pieces.is_ended:
                 break
             async with socket_writers(is_light=pieces.is_light) as socket_writer:
-                sink = socket_writer or pieces.batch()
+                sink = socket_writer or pieces.new_batch()
                 await with_recovery(node, pieces.write_to, sink)
             body = sink.rest
         await send({"type": "http.response.body", "body": b""})

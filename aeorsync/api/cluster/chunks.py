@@ -442,7 +442,7 @@ class StoredFrames:
             else:
                 wants_more = self._read_next(sink)
 
-    def batch(self) -> Batch:
+    def new_batch(self) -> Batch:
         """See `Source`."""
         return Batch(_BATCH)
 
@@ -504,7 +504,7 @@ def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse |
     if len(ranges) < len(names):
         return None
     frames = StoredFrames(node.repository, {name: ranges[name] for name in names})
-    first = frames.batch()
+    first = frames.new_batch()
     first.take(HEADER)
     if frames.length < MIB:
         frames.write_to(first)
