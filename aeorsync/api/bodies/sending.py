@@ -90,7 +90,7 @@ class ResumableReader:
         self._rest: Iterator[bytes | memoryview] | None = None
         self.is_ended = False
 
-    def gather(self) -> bytes:
+    def read_batch(self) -> bytes:
         """Return the next batch; empty at the end. Blocking; see `write_to` for its errors."""
         batch = self.new_batch()
         self.write_to(batch)
@@ -235,7 +235,7 @@ class GeneratedBody:
         tried = Counter[bytes]()
         while True:
             try:
-                batch = pieces.gather()
+                batch = pieces.read_batch()
             except LostChunkError as error:
                 if _is_futile(self._node, tried, error) or not self._fetch(error):
                     raise

@@ -404,7 +404,7 @@ def _file_response(
     batch = SMALL_BATCH if request.share.is_memory_low else BATCH
     request.share.reserve(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
-    first = pieces.gather()
+    first = pieces.read_batch()
     if part is None and b"text/html" in request.headers.get(b"accept", b""):
         fields = media_types.for_page(fields, first)
     is_all = len(first) == stop - start

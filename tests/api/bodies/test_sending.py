@@ -149,7 +149,7 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
 def send(call: Browser, read: sending.Read, sent: list[Message], *, leaves: bool) -> None:
     """Send a file to a client that stays connected or disconnects."""
     source = sending.ResumableReader(read, 0, batch=10)
-    response = sending.FileResponse(200, [], source.gather(), source, call.here.node)
+    response = sending.FileResponse(200, [], source.read_batch(), source, call.here.node)
 
     async def take(message: Message) -> None:
         sent.append(message)
@@ -191,8 +191,8 @@ def test_sending_resumes_at_the_right_offset_after_a_chunk_is_repaired() -> None
             yield data[at : at + 10]
 
     source = sending.ResumableReader(read, 4)
-    got = source.gather()
+    got = source.read_batch()
     with pytest.raises(LostChunkError):
-        source.gather()
+        source.read_batch()
     lost.clear()
-    assert got + b"".join(iter(source.gather, b"")) == data[4:]
+    assert got + b"".join(iter(source.read_batch, b"")) == data[4:]
