@@ -86,7 +86,7 @@ class ResumableReader:
         """Begin at the offset ``start``; a batch has at least ``batch`` bytes."""
         self._read = read
         self._batch = batch
-        self._at = start
+        self._offset = start
         self._rest: Iterator[bytes | memoryview] | None = None
         self.is_ended = False
 
@@ -98,19 +98,19 @@ class ResumableReader:
 
     def write_to(self, sink: ByteSink) -> None:
         """See `Source`."""
-        start = self._at
+        start = self._offset
         if self._rest is None:
             self._rest = self._read(start)
         try:
             for piece in self._rest:
-                self._at += len(piece)
+                self._offset += len(piece)
                 if not sink.take(piece):
                     return
         except LostChunkError:
             # The pieces before the lost chunk are valid, so they are sent first. The next call
             # raises the error again, unless the chunk has been recovered.
             self._rest = None
-            if self._at == start:
+            if self._offset == start:
                 raise
         else:
             self.is_ended = True
