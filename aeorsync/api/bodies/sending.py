@@ -124,7 +124,7 @@ class Batch:
     """A `ByteSink` that joins pieces into one batch."""
 
     def __init__(self, min_size: int) -> None:
-        self._least = min_size
+        self._min_size = min_size
         self._size = 0
         self._pieces: list[Buffer] = []
 
@@ -132,7 +132,7 @@ class Batch:
         """See `ByteSink`."""
         self._pieces.append(data)
         self._size += len(data)
-        return self._size < self._least
+        return self._size < self._min_size
 
     @property
     def rest(self) -> bytes:
