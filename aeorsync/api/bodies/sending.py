@@ -245,7 +245,7 @@ class GeneratedBody:
                 return
             yield batch
 
-    def borrow(self, chunks: Collection[bytes]) -> bool:
+    def fetch_chunks(self, chunks: Collection[bytes]) -> bool:
         """Fetch missing chunks from peers, and return whether all are now readable. Blocking."""
         return self._wait(self._node.member.source.fetch_chunks(chunks))
 

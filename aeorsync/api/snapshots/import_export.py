@@ -153,7 +153,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
         now_ms=node.wall.now_ms(),
         snapshot=snapshot,
         base=base,
-        borrow=GeneratedBody(node).borrow,
+        borrow=GeneratedBody(node).fetch_chunks,
     )
     if node.repository.placement.is_limited:
         await bridge.run(_require_holders, node)
