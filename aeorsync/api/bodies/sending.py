@@ -237,7 +237,7 @@ class GeneratedBody:
             try:
                 batch = pieces.read_batch()
             except LostChunkError as error:
-                if _is_futile(self._node, tried, error) or not self._fetch(error):
+                if _is_futile(self._node, tried, error) or not self._fetch_lost(error):
                     raise
                 tried.update(error.chunks)
                 continue
@@ -249,7 +249,7 @@ class GeneratedBody:
         """Fetch missing chunks from peers, and return whether all are now readable. Blocking."""
         return self._wait(self._node.member.source.fetch_chunks(chunks))
 
-    def _fetch(self, lost: LostChunkError) -> bool:
+    def _fetch_lost(self, lost: LostChunkError) -> bool:
         return self._wait(self._node.member.source.fetch_chunks(lost.chunks, lost.ahead))
 
     def _wait(self, fetching: Coroutine[Any, Any, bool]) -> bool:
