@@ -247,12 +247,12 @@ class GeneratedBody:
 
     def fetch_chunks(self, chunks: Collection[bytes]) -> bool:
         """Fetch missing chunks from peers, and return whether all are now readable. Blocking."""
-        return self._wait(self._node.member.source.fetch_chunks(chunks))
+        return self._run_on_loop(self._node.member.source.fetch_chunks(chunks))
 
     def _fetch_lost(self, lost: LostChunkError) -> bool:
-        return self._wait(self._node.member.source.fetch_chunks(lost.chunks, lost.ahead))
+        return self._run_on_loop(self._node.member.source.fetch_chunks(lost.chunks, lost.ahead))
 
-    def _wait(self, fetching: Coroutine[Any, Any, bool]) -> bool:
+    def _run_on_loop(self, fetching: Coroutine[Any, Any, bool]) -> bool:
         future = asyncio.run_coroutine_threadsafe(fetching, self._loop)
         try:
             return future.result(_FETCH_TIMEOUT_S)
