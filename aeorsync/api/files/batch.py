@@ -103,14 +103,14 @@ async def batch(call: Call) -> Json[BatchResults]:
     await steps.load_results(requested)
     results: list[BatchResult] = []
 
-    async def make(call: Call, labels: list[str]) -> None:
+    async def commit_group(call: Call, labels: list[str]) -> None:
         prepared = await _prepare(
             call, {at: requested[at] for at in labels if at not in steps.results}
         )
         submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _result(one) for one in submitted])
 
-    await in_groups(call, {label: _extent(one) for label, one in requested.items()}, make)
+    await in_groups(call, {label: _extent(one) for label, one in requested.items()}, commit_group)
     return json_response(BatchResults(results))
 
 
