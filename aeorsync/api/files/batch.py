@@ -170,11 +170,11 @@ async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[
         else trash.prepare_restore(call, path)
     )
 
-    def keeping_nothing(draft: Draft) -> list[Kept]:
+    def run_without_result(draft: Draft) -> list[Kept]:
         operation(draft)
         return []
 
-    return keeping_nothing
+    return run_without_result
 
 
 async def _result(submitted: "Future[list[Kept]] | AeorError") -> BatchResult:
