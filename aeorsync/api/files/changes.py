@@ -264,7 +264,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     sources = {str(number): text for number, text in enumerate(request.paths)}
     await steps.load_results(sources)
 
-    async def make(call: Call, labels: list[str]) -> None:
+    async def commit_group(call: Call, labels: list[str]) -> None:
         copies = [await _begin_copy(call, steps, at, sources[at], folder) for at in labels]
         for text, submitted in zip(map(sources.__getitem__, labels), copies, strict=True):
             result = await result_or_error(submitted)
@@ -277,7 +277,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
         label: Extent(text, f"{folder.rstrip('/')}/{text.rstrip('/').rpartition('/')[2]}")
         for label, text in sources.items()
     }
-    await in_groups(call, extents, make)
+    await in_groups(call, extents, commit_group)
     return json_response(CopiedReply(copied, errors))
 
 
