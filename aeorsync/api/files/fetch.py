@@ -208,7 +208,7 @@ class _PlannedItem:
     version: Version
     start: int
     stop: int
-    is_cut: bool
+    is_truncated: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -482,7 +482,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
     span = item.range
     if span.mode in {"full", "bytes"}:
         span = Span(span.mode, planned.start, planned.stop)
-    is_whole = item.range == FULL and not planned.is_cut
+    is_whole = item.range == FULL and not planned.is_truncated
     return FetchedItem(
         id=item.path if item.id is None else item.id,
         path=planned.path,
@@ -497,7 +497,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
         range=span,
         source_size=version.content.size,
         encoding=item.encoding,
-        truncated=planned.is_cut,
+        truncated=planned.is_truncated,
         status=_WHOLE if is_whole else _PARTIAL,
     )
 
