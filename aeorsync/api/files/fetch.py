@@ -228,7 +228,7 @@ class _ScanBudget:
 
     left: int
 
-    def take(self, path: TreePath, size: int) -> None:
+    def charge(self, path: TreePath, size: int) -> None:
         """Charge scanned bytes of a file to the budget."""
         if size > self.left:
             text = f"over {limits.MAX_FETCH} bytes would be looked through; fetch fewer at a time"
@@ -330,7 +330,7 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
         size = 0 if visible is None else visible.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
-        scan_budget.take(TreePath(item.path), size)
+        scan_budget.charge(TreePath(item.path), size)
 
 
 def _plan_item(
@@ -388,7 +388,7 @@ def _line_offsets(
     number, offset = 0, 0
     for piece in tree.read(version.content):
         data = bytes(piece)
-        scan_budget.take(path, len(data))
+        scan_budget.charge(path, len(data))
         bridge.raise_if_cancelled()
         count = data.count(b"\n")
         if number < span.start <= number + count:
@@ -419,7 +419,7 @@ def _json_pointer_value(
     """Return the value in a JSON document that the pointer names."""
     if version.content.size > limits.MAX_PATCH:
         raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; use a byte range")
-    scan_budget.take(path, version.content.size)
+    scan_budget.charge(path, version.content.size)
     document = b"".join(tree.read(version.content))
     check_json(document, str(path))
     return resolve_pointer(document, span.pointer or "")
