@@ -142,10 +142,10 @@ class NameFilter:
         for key, data in items:
             folded = fold(key.decode())
             if self._can_match(folded):
-                yield from self._found(key, data, folded.split("\0"), before)
+                yield from self._matches_along_path(key, data, folded.split("\0"), before)
             before = key
 
-    def _found(self, key: bytes, data: bytes, folded: list[str], before: bytes) -> Iterator[Child]:
+    def _matches_along_path(self, key: bytes, data: bytes, folded: list[str], before: bytes) -> Iterator[Child]:
         names = key.split(b"\0")
         # A folder directly precedes its contents, so the parents of `before` are already done.
         pairs = zip(names, before.split(b"\0"), strict=False)
