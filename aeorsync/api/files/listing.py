@@ -259,7 +259,7 @@ def list_folder(
     If there are more than `SHORT` rows to read, they are read when the response is sent.
     """
 
-    def chosen(view: View, rows: Iterator[Child]) -> Iterator[Child]:
+    def select_rows(view: View, rows: Iterator[Child]) -> Iterator[Child]:
         for row in rows:
             raise_if_cancelled()
             if is_selected(row.path, options.glob) and is_listed(view, row, access):
@@ -273,7 +273,7 @@ def list_folder(
         start = _start(folder, paging.after)
 
         def page(view: View, max_rows: int | None = None) -> Listing:
-            rows = chosen(view, _rows(view, folder, options, start, max_rows))
+            rows = select_rows(view, _rows(view, folder, options, start, max_rows))
             part, last = paging.take_page(rows, lambda row: _relative_path(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
@@ -286,12 +286,12 @@ def list_folder(
             return LongListing(
                 node,
                 lambda view: options.digest + access.digest + view.mark(folder),
-                lambda view: chosen(view, _rows(view, folder, options)),
+                lambda view: select_rows(view, _rows(view, folder, options)),
                 order,
                 item,
                 memory,
             )
-        rows = list(chosen(view, iter(found)))
+        rows = list(select_rows(view, iter(found)))
         rows.sort(key=sort_key(order.sort), reverse=order.is_descending)
         rows.sort(key=lambda row: row.kind != Kind.DIRECTORY)
         items = list(map(item, rows[order.offset : order.stop]))
