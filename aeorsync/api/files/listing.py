@@ -485,22 +485,22 @@ class LongListing(Response):
         self._rows = rows
         self._order = order
         self._item = item
-        self._share = memory
+        self._memory = memory
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Collect the sort keys, then send the page."""
-        self._share.reserve(_SENDING)
+        self._memory.reserve(_SENDING)
         # A cancelled walk may already have opened its view.
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._gather, held)
-            page, total = await self._node.limits.walks.run(gather, self._share.owner, receive)
+            page, total = await self._node.limits.walks.run(gather, self._memory.owner, receive)
             parts = stream_in_threads(self._serialize(held, page, total), self._run_queued)
             async with aclosing(parts):
                 response = StreamingResponse(parts, media_type="application/json")
                 await response(scope, receive, send)
 
     async def _run_queued(self, serialize_batch: Callable[[], bytes]) -> bytes:
-        return await self._node.limits.walks.run_continuation(serialize_batch, self._share.owner)
+        return await self._node.limits.walks.run_continuation(serialize_batch, self._memory.owner)
 
     def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
         view = held.begin()
@@ -514,7 +514,7 @@ class LongListing(Response):
     def _sort(self, view: View, cache_key: bytes) -> tuple[list[bytes], int]:
         """Walk the folder; returns sorted keys, at least to the end of the page, and the total."""
         key_of = sort_key(self._order.sort)
-        folders, others = (_SortKeys(self._order, self._share) for _ in range(2))
+        folders, others = (_SortKeys(self._order, self._memory) for _ in range(2))
         for row in self._rows(view):
             (folders if row.kind == Kind.DIRECTORY else others).add(key_of(row))
         for keys in (folders, others):
