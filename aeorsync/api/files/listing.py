@@ -492,7 +492,7 @@ class LongListing(Response):
         self._memory.reserve(_SENDING)
         # A cancelled walk may already have opened its view.
         with closing(_HeldView(self._node.tree)) as held:
-            gather = partial(self._gather, held)
+            gather = partial(self._collect_page_keys, held)
             page, total = await self._node.limits.walks.run(gather, self._memory.owner, receive)
             parts = stream_in_threads(self._serialize(held, page, total), self._run_queued)
             async with aclosing(parts):
@@ -502,7 +502,7 @@ class LongListing(Response):
     async def _run_queued(self, serialize_batch: Callable[[], bytes]) -> bytes:
         return await self._node.limits.walks.run_continuation(serialize_batch, self._memory.owner)
 
-    def _gather(self, held: "_HeldView") -> tuple[list[bytes], int]:
+    def _collect_page_keys(self, held: "_HeldView") -> tuple[list[bytes], int]:
         view = held.begin()
         cache_key = self._cache_key(view)
         keys = self._node.files.sorted_folders.get(cache_key)
