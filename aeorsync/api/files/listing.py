@@ -508,10 +508,10 @@ class LongListing(Response):
         keys = self._node.files.sorted_folders.get(cache_key)
         total = 0 if keys is None else len(keys)
         if keys is None:
-            keys, total = self._sort(view, cache_key)
+            keys, total = self._walk_and_sort(view, cache_key)
         return keys[self._order.offset : self._order.stop], total
 
-    def _sort(self, view: View, cache_key: bytes) -> tuple[list[bytes], int]:
+    def _walk_and_sort(self, view: View, cache_key: bytes) -> tuple[list[bytes], int]:
         """Walk the folder; returns sorted keys, at least to the end of the page, and the total."""
         key_of = sort_key(self._order.sort)
         folders, others = (_SortKeys(self._order, self._memory) for _ in range(2))
