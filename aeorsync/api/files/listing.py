@@ -551,14 +551,14 @@ class _SortKeys:
     kept: list[bytes] = field(default_factory=list)
     count: int = 0
     size: int = 0
-    _taken: int = 0
+    _reserved: int = 0
     _is_part: bool = False
 
     def add(self, key: bytes) -> None:
         self.count += 1
         self.kept.append(key)
         self.size += len(key) + _KEY_COST
-        if self.size >= self._taken:
+        if self.size >= self._reserved:
             self._take()
         stop = self.order.stop
         if self._is_part and stop is not None and len(self.kept) > 2 * stop + _SPARE:
@@ -569,18 +569,18 @@ class _SortKeys:
 
     def _take(self) -> None:
         if self.order.stop is not None and not self._is_part:
-            self._is_part = self._taken >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
+            self._is_part = self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
             if not self._is_part:
-                self._taken += MIB
+                self._reserved += MIB
                 return
             self._cut(self.order.stop)
-            if self.size < self._taken:
+            if self.size < self._reserved:
                 return
-        if self._taken + MIB > MAX_KEYS:
+        if self._reserved + MIB > MAX_KEYS:
             text = "the folder has too many names for one listing; request a page with limit"
             raise TooLargeError(text)
         self.share.reserve(MIB)
-        self._taken += MIB
+        self._reserved += MIB
 
     def _cut(self, stop: int) -> None:
         self.sort()
