@@ -552,7 +552,7 @@ class _SortKeys:
     count: int = 0
     size: int = 0
     _reserved: int = 0
-    _is_part: bool = False
+    _is_partial: bool = False
 
     def add(self, key: bytes) -> None:
         self.count += 1
@@ -561,16 +561,16 @@ class _SortKeys:
         if self.size >= self._reserved:
             self._take()
         stop = self.order.stop
-        if self._is_part and stop is not None and len(self.kept) > 2 * stop + _SPARE:
+        if self._is_partial and stop is not None and len(self.kept) > 2 * stop + _SPARE:
             self._cut(stop)
 
     def sort(self) -> None:
         self.kept.sort(reverse=self.order.is_descending)
 
     def _take(self) -> None:
-        if self.order.stop is not None and not self._is_part:
-            self._is_part = self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
-            if not self._is_part:
+        if self.order.stop is not None and not self._is_partial:
+            self._is_partial = self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
+            if not self._is_partial:
                 self._reserved += MIB
                 return
             self._cut(self.order.stop)
