@@ -559,7 +559,7 @@ class _SortKeys:
         self.kept.append(key)
         self.size += len(key) + _KEY_COST
         if self.size >= self._reserved:
-            self._take()
+            self._reserve_memory()
         stop = self.order.stop
         if self._is_partial and stop is not None and len(self.kept) > 2 * stop + _SPARE:
             self._cut(stop)
@@ -567,7 +567,7 @@ class _SortKeys:
     def sort(self) -> None:
         self.kept.sort(reverse=self.order.is_descending)
 
-    def _take(self) -> None:
+    def _reserve_memory(self) -> None:
         if self.order.stop is not None and not self._is_partial:
             self._is_partial = self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
             if not self._is_partial:
