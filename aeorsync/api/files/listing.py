@@ -562,7 +562,7 @@ class _SortKeys:
             self._reserve_memory()
         stop = self.order.stop
         if self._is_partial and stop is not None and len(self.kept) > 2 * stop + _SPARE:
-            self._cut(stop)
+            self._truncate(stop)
 
     def sort(self) -> None:
         self.kept.sort(reverse=self.order.is_descending)
@@ -573,7 +573,7 @@ class _SortKeys:
             if not self._is_partial:
                 self._reserved += MIB
                 return
-            self._cut(self.order.stop)
+            self._truncate(self.order.stop)
             if self.size < self._reserved:
                 return
         if self._reserved + MIB > MAX_KEYS:
@@ -582,7 +582,7 @@ class _SortKeys:
         self.share.reserve(MIB)
         self._reserved += MIB
 
-    def _cut(self, stop: int) -> None:
+    def _truncate(self, stop: int) -> None:
         self.sort()
         del self.kept[stop:]
         self.size = sum(map(len, self.kept)) + _KEY_COST * len(self.kept)
