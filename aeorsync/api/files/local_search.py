@@ -87,7 +87,7 @@ class SearchRequest:
     limit: int  # maximum number of results
     access: Access
 
-    def question(self, node: Node) -> SearchQuery:
+    def index_query(self, node: Node) -> SearchQuery:
         """Return the query for the index."""
         return SearchQuery(
             words=parse_query(self.words),
@@ -113,7 +113,7 @@ def search_locally(
     )
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
-    page = index.read(partial(_page, node, request, request.question(node), start))
+    page = index.read(partial(_page, node, request, request.index_query(node), start))
     items, cursor = page or ([], None)
     return SearchReply(
         items=items,
