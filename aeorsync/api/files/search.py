@@ -192,13 +192,13 @@ async def _search_all_nodes(
         search_request.access.rule_lists,
     )
 
-    async def here() -> SearchReply:
+    async def search_this_node() -> SearchReply:
         await index.prepare()
         find = partial(search_locally, node, index, search_request, None)
         return await node.limits.walks.run(find, call.memory.owner)
 
     own, peer_results = await asyncio.gather(
-        here(), asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values()))
+        search_this_node(), asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values()))
     )
     reasons = {
         remote: found
