@@ -161,7 +161,7 @@ def _list_deleted(
 ) -> DeletedListing:
     total = 0
 
-    def counted(view: View) -> Iterator[tuple[int, TreePath, Version]]:
+    def count_and_yield(view: View) -> Iterator[tuple[int, TreePath, Version]]:
         nonlocal total
         for at, version in _tombstones(view, path, name):
             if not access.may(at, Op.READ):
@@ -171,7 +171,7 @@ def _list_deleted(
 
     with node.repository.view() as view:
         # With 0, `nlargest` would read nothing, and so count nothing.
-        latest = heapq.nlargest(max(1, limit), counted(view), key=lambda found: found[:2])
+        latest = heapq.nlargest(max(1, limit), count_and_yield(view), key=lambda found: found[:2])
         items = [_item(view, access, at, version) for _, at, version in latest[:limit]]
     return DeletedListing(items=items, total=total)
 
