@@ -174,7 +174,7 @@ class UploadBody:
 
     def __init__(self, call: Call, headers: etag_headers.Headers) -> None:
         self._receive = call.request.receive
-        self._share = call.memory
+        self._memory = call.memory
         length = headers.get(b"content-length")
         self._announced = int(length) if length is not None and length.isdigit() else None
         # Content-Length in bytes; 0 if there is none.
@@ -211,7 +211,7 @@ class UploadBody:
         pieces, total = list[bytes](), 0
         while not self.is_ended and total <= size:
             pieces.append(await self.next())
-            self._share.reserve(len(pieces[-1]))
+            self._memory.reserve(len(pieces[-1]))
             total += len(pieces[-1])
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
