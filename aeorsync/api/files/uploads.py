@@ -184,7 +184,7 @@ class UploadBody:
         self._checksums = Checksums(headers)
         self.is_ended = False
 
-    async def next(self) -> bytes:
+    async def read_piece(self) -> bytes:
         """Return the next bytes, which may be empty. Call this until ``is_ended`` is true.
 
         Rejects a body that is truncated, too large, or does not match its length or checksums.
@@ -210,7 +210,7 @@ class UploadBody:
         """
         pieces, total = list[bytes](), 0
         while not self.is_ended and total <= size:
-            pieces.append(await self.next())
+            pieces.append(await self.read_piece())
             self._memory.reserve(len(pieces[-1]))
             total += len(pieces[-1])
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
@@ -329,7 +329,7 @@ async def _receive(
     feeding: asyncio.Task[None] | None = None
     try:
         while not body.is_ended:
-            piece = await body.next()
+            piece = await body.read_piece()
             pieces.append(piece)
             size += len(piece)
             is_reserved = memory.try_reserve(len(piece))

@@ -148,8 +148,8 @@ class _Body(UploadBody):
         self._link, self._before, self._meter = link_visit.link, before, meter
         super().__init__(link_visit.call, headers)
 
-    async def next(self) -> bytes:
-        data = await super().next()
+    async def read_piece(self) -> bytes:
+        data = await super().read_piece()
         self._meter.add(data)
         return data
 
