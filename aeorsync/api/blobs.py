@@ -423,7 +423,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     size = 0
     async with ChunkReceiver(call, memory) as receiver:
         while not body.is_ended:
-            piece = await body.head(PIECE)
+            piece = await body.read_head(PIECE)
             chunks = await bridge.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
             memory.release(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)

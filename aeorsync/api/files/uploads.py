@@ -203,7 +203,7 @@ class UploadBody:
             self._checksums.check()
         return data
 
-    async def head(self, size: int) -> bytes:
+    async def read_head(self, size: int) -> bytes:
         """Return the whole body if it has at most ``size`` bytes, otherwise a longer prefix.
 
         The bytes count toward the request's memory.
@@ -276,7 +276,7 @@ async def store(
 async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Content]]:
     """Receive a file. Return its first bytes and a function that provides its content."""
     repository = call.node.repository
-    head = await body.head(SMALL)
+    head = await body.read_head(SMALL)
     if body.is_ended and len(head) <= SMALL:
         call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
