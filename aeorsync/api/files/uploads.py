@@ -179,7 +179,7 @@ class UploadBody:
         self._announced = int(length) if length is not None and length.isdigit() else None
         # Content-Length in bytes; 0 if there is none.
         self.size = self._size = self._announced or 0
-        self._check()
+        self._check_max_size()
         self._size = 0
         self._checksums = Checksums(headers)
         self.is_ended = False
@@ -194,7 +194,7 @@ class UploadBody:
             raise BadRequestError("the body was cut off")
         data: bytes = message.get("body", b"")
         self._size += len(data)
-        self._check()
+        self._check_max_size()
         self._checksums.update(data)
         if not message.get("more_body", False):
             self.is_ended = True
@@ -215,7 +215,7 @@ class UploadBody:
             total += len(pieces[-1])
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)
 
-    def _check(self) -> None:
+    def _check_max_size(self) -> None:
         if self._size > limits.MAX_BODY:
             raise TooLargeError(f"a file is at most {limits.MAX_BODY} bytes")
 

@@ -153,8 +153,8 @@ class _Body(UploadBody):
         self._meter.add(data)
         return data
 
-    def _check(self) -> None:
-        super()._check()
+    def _check_max_size(self) -> None:
+        super()._check_max_size()
         check_link_limits(self._link, self._before + LinkUse(handed_in=1, size=self._size))
 
 
