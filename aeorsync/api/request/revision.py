@@ -38,7 +38,7 @@ VERSION_ID = re.compile(r"[0-9a-f]{1,16}-[0-9a-f]{1,16}\Z")
 _ROOT_HASH_PATTERN = re.compile(r"(?:[0-9a-fA-F]{2})+\Z")
 _HASH_DIGITS = 64
 _REVISION_PARAMETER = re.compile(rb"(?:\A|&)(?:snapshot|version|fork)=")
-_FORK_SECRET_CONTEXT = "aeorsync 2026 seal of a fork v1"
+_FORK_KEY_CONTEXT = "aeorsync 2026 seal of a fork v1"
 
 
 async def with_revision(call: Call, endpoint: Endpoint) -> Call:
@@ -79,7 +79,7 @@ def _check_revision_supported(served: Revisions, query: Query, root: str | None)
 def node_in_fork(node: Node, fork: Fork) -> Node:
     """Return a copy of the node whose tree is the fork."""
     seal = blake3(
-        node.seal_secret + fork.id.encode(), derive_key_context=_FORK_SECRET_CONTEXT
+        node.seal_secret + fork.id.encode(), derive_key_context=_FORK_KEY_CONTEXT
     ).digest()
     return replace(node, tree=ForkRevision(node.repository, fork), seal_secret=seal)
 
