@@ -344,7 +344,7 @@ IDEMPOTENCY_KEY = Parameter(
 
 Declaring it also enables the check that the node accepts writes, the recording of the author, and
 the wait for other nodes."""
-_CONSISTENCY_LEVELS_TEXT: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
+_LEVELS_TEXT: Final = "`eventual`, `quorum`, `strong`, or a number of other nodes"
 _ACK_TIMEOUT_PARAMETER: Final = Parameter(
     ACK_TIMEOUT, {"type": "number"}, "Maximum time to wait for other nodes, in seconds.", "header"
 )
@@ -352,7 +352,7 @@ WRITE_CONSISTENCY_PARAMETERS: Final = (
     Parameter(
         CONSISTENCY,
         {"type": "string"},
-        f"The nodes that must store the change before the response is sent: {_CONSISTENCY_LEVELS_TEXT}.",
+        f"The nodes that must store the change before the response is sent: {_LEVELS_TEXT}.",
         "header",
     ),
     Parameter("consistency", {"type": "string"}, f"The same as `{CONSISTENCY}`."),
