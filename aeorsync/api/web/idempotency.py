@@ -32,7 +32,7 @@ from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY, ID_HEADER, REPEAT_HEADER
 
 T = TypeVar("T")
-MAX_KEY_LENGTH: Final = 255  # characters
+MAX_KEY_LEN: Final = 255  # characters
 _WAIT_HEADERS: Final = {CONSISTENCY, ACK_TIMEOUT}
 """Headers that only control waiting. A retry may change them, for example to wait less."""
 _IGNORED_PARAMETERS: Final = (b"token=", b"consistency=")
@@ -195,8 +195,8 @@ def _read_idempotency_key(header_value: bytes) -> str:
     text = header_value.decode("latin-1").strip()
     if len(text) > 1 and text[0] == text[-1] == '"':
         text = text[1:-1]
-    if not (0 < len(text) <= MAX_KEY_LENGTH and text.isascii() and text.isprintable()):
+    if not (0 < len(text) <= MAX_KEY_LEN and text.isascii() and text.isprintable()):
         raise BadRequestError(
-            f"{ID_HEADER} must be 1 to {MAX_KEY_LENGTH} printable ASCII characters, ideally a random UUID"
+            f"{ID_HEADER} must be 1 to {MAX_KEY_LEN} printable ASCII characters, ideally a random UUID"
         )
     return text
