@@ -70,7 +70,7 @@ from aeorsync.storage.records.accounts import Accounts, new_key, no_key
 from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
-_NO_PATH = (KeyRule("**", "--------"),)
+_DENY_ALL_RULES = (KeyRule("**", "--------"),)
 WITH_MADE = Parameter(
     "with_made",
     {"type": "boolean", "default": False},
@@ -444,7 +444,7 @@ def key_items(
 
 def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
     """Return a key's rules for display, hiding them if they reveal a hidden link path."""
-    return _NO_PATH if is_hidden(record, caller.access) else record.rules
+    return _DENY_ALL_RULES if is_hidden(record, caller.access) else record.rules
 
 
 def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
