@@ -71,7 +71,7 @@ from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
 _DENY_ALL_RULES = (KeyRule("**", "--------"),)
-WITH_MADE = Parameter(
+WITH_DESCENDANTS_PARAMETER = Parameter(
     "with_made",
     {"type": "boolean", "default": False},
     "Also revoke all keys that were created with this key, directly or indirectly.",
@@ -134,7 +134,7 @@ async def list_names(call: Call) -> Json[UserNames]:
     "/auth/keys/{key_id}",
     access=Access.USER,
     errors=(NotFoundError, ConflictError),
-    parameters=(IDEMPOTENCY_KEY, WITH_MADE),
+    parameters=(IDEMPOTENCY_KEY, WITH_DESCENDANTS_PARAMETER),
 )
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
@@ -212,7 +212,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
     "DELETE",
     "/auth/keys/admin/{key_id}",
     errors=(NotFoundError, ConflictError),
-    parameters=(IDEMPOTENCY_KEY, WITH_MADE),
+    parameters=(IDEMPOTENCY_KEY, WITH_DESCENDANTS_PARAMETER),
 )
 async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
