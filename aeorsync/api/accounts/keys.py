@@ -88,7 +88,7 @@ routes = Routes()
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def make_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
+async def create_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     """Create an API key with at most the caller's permissions, or a public link."""
     request = await call.body(KeyRequest)
     if request.public_link is not None:
