@@ -119,7 +119,7 @@ async def list_keys(call: Call) -> Json[list[KeyItem]]:
 
 
 @routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=PAGING_PARAMETERS)
-async def list_names(call: Call) -> Json[UserNames]:
+async def list_user_names(call: Call) -> Json[UserNames]:
     """List the users for whom the caller may create keys."""
     names = await bridge.run(usernames, call.node.accounts)
     user = call.caller.user
