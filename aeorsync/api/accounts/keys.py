@@ -152,7 +152,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def change_key(call: Call) -> Json[KeyUpdated]:
+async def update_own_key(call: Call) -> Json[KeyUpdated]:
     """Rename an API key. Root may also change its rules or expiry."""
     patch = await call.body(KeyPatch)
     key_id = id_of(call, "key_id")
