@@ -176,7 +176,7 @@ async def update_own_key(call: Call) -> Json[KeyUpdated]:
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def make_any_key(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
+async def create_key_as_admin(call: Call) -> Json[AdminKeyMade] | Json[PublicLinkMade]:
     """Create an API key for a user, or a root key if no user is given."""
     data = await call.bytes(MAX_JSON)
     request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
