@@ -214,7 +214,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY, WITH_DESCENDANTS_PARAMETER),
 )
-async def revoke_any_key(call: Call) -> Json[KeyRevoked]:
+async def revoke_key_as_admin(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
     return await revoke(call, id_of(call, "key_id"), with_descendants=with_descendants)
