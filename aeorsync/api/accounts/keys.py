@@ -227,7 +227,7 @@ async def revoke_key_as_admin(call: Call) -> Json[KeyRevoked]:
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def change_any_key(call: Call) -> Json[KeyUpdated]:
+async def update_key_as_admin(call: Call) -> Json[KeyUpdated]:
     """Change the label, rules or expiry of any API key."""
     patch = await call.body(KeyPatch)
     return await update_key(call, id_of(call, "key_id"), patch)
