@@ -204,7 +204,7 @@ def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
 @routes.add("GET", "/auth/keys/admin", parameters=PAGING_PARAMETERS)
 async def list_all_keys(call: Call) -> Json[KeysReply]:
     """List the API keys of all users."""
-    reply = await bridge.run(_list_all, call.node, call.caller, link_base_url(call))
+    reply = await bridge.run(_list_all_keys, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
@@ -233,7 +233,7 @@ async def update_key_as_admin(call: Call) -> Json[KeyUpdated]:
     return await update_key(call, id_of(call, "key_id"), patch)
 
 
-def _list_all(node: Node, caller: Caller, base: str) -> KeysReply:
+def _list_all_keys(node: Node, caller: Caller, base: str) -> KeysReply:
     return KeysReply(key_items(node, base, node.accounts.all(), caller, shows_bounds=True))
 
 
