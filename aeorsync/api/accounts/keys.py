@@ -92,7 +92,7 @@ async def create_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     """Create an API key with at most the caller's permissions, or a public link."""
     request = await call.body(KeyRequest)
     if request.public_link is not None:
-        return await make_link(call, request)
+        return await create_public_link(call, request)
     return await issue_key(
         call, request, lambda *made: json_response(_key_reply(*made), 201, NO_STORE)
     )
@@ -181,7 +181,7 @@ async def create_key_as_admin(call: Call) -> Json[AdminKeyMade] | Json[PublicLin
     data = await call.bytes(MAX_JSON)
     request = call.parse(data, KeyRequest) if data.strip() else KeyRequest()
     if request.public_link is not None:
-        return await make_link(call, request)
+        return await create_public_link(call, request)
     return await issue_key(
         call, request, lambda *made: json_response(_admin_key_reply(*made), 201, NO_STORE)
     )
@@ -240,7 +240,7 @@ def _list_all_keys(node: Node, caller: Caller, base: str) -> KeysReply:
 # Shared by both sets of endpoints
 
 
-async def make_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
+async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLinkMade]:
     """Create a public link; see `issue_key`."""
     base, seal = link_base_url(call), call.node.seal_secret
     warnings = await bridge.run(_link_warnings, call.node, call.caller, request)
