@@ -139,7 +139,7 @@ async def list_user_names(call: Call) -> Json[UserNames]:
 async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
-    key_id = id_of(call, "key_id")
+    key_id = uuid_path_parameter(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
     return await commit_revocation(call, key_id, with_descendants=with_descendants)
 
@@ -155,7 +155,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
 async def update_own_key(call: Call) -> Json[KeyUpdated]:
     """Rename an API key. Root may also change its rules or expiry."""
     patch = await call.body(KeyPatch)
-    key_id = id_of(call, "key_id")
+    key_id = uuid_path_parameter(call, "key_id")
     await bridge.run(_require_own, call.node, call.caller, key_id)
     is_bare = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
     if not is_bare and not call.caller.is_root:
@@ -217,7 +217,7 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
 async def revoke_key_as_admin(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
-    return await commit_revocation(call, id_of(call, "key_id"), with_descendants=with_descendants)
+    return await commit_revocation(call, uuid_path_parameter(call, "key_id"), with_descendants=with_descendants)
 
 
 @routes.add(
@@ -230,7 +230,7 @@ async def revoke_key_as_admin(call: Call) -> Json[KeyRevoked]:
 async def update_key_as_admin(call: Call) -> Json[KeyUpdated]:
     """Change the label, rules or expiry of any API key."""
     patch = await call.body(KeyPatch)
-    return await update_key(call, id_of(call, "key_id"), patch)
+    return await update_key(call, uuid_path_parameter(call, "key_id"), patch)
 
 
 def _list_all_keys(node: Node, caller: Caller, base: str) -> KeysReply:
@@ -379,7 +379,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
     )
 
 
-def id_of(call: Call, name: str) -> UUID:
+def uuid_path_parameter(call: Call, name: str) -> UUID:
     """Return the id in the path of a request."""
     try:
         return UUID(call.request.scope["path_params"][name])

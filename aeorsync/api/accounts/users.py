@@ -7,7 +7,7 @@ or deleted, every node rejects those keys from the next request on.
 import msgspec
 from msgspec import UNSET
 
-from aeorsync.api.accounts.keys import id_of
+from aeorsync.api.accounts.keys import uuid_path_parameter
 from aeorsync.api.accounts.replies import (
     UserDeleted,
     UserPatch,
@@ -75,7 +75,7 @@ async def list_users(call: Call) -> Json[UsersReply]:
 @routes.add("GET", "/system/users/{user_id}", errors=(NotFoundError,))
 async def show_user(call: Call) -> Json[UserReply]:
     """Get a user."""
-    user_id = id_of(call, "user_id")
+    user_id = uuid_path_parameter(call, "user_id")
     for reply in await bridge.run(_replies, call.node):
         if reply.user_id == user_id:
             return json_response(reply)
@@ -92,7 +92,7 @@ async def show_user(call: Call) -> Json[UserReply]:
 async def change_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
     changes = _changes(await call.body(UserPatch))
-    user_id = id_of(call, "user_id")
+    user_id = uuid_path_parameter(call, "user_id")
     users = call.node.accounts.users
     others = [user for user in await bridge.run(users.all) if user.user_id != user_id]
     return await call.commit(
@@ -106,7 +106,7 @@ async def change_user(call: Call) -> Json[UserReply]:
 )
 async def delete_user(call: Call) -> Json[UserDeleted]:
     """Delete a user, and revoke all their keys."""
-    user_id = id_of(call, "user_id")
+    user_id = uuid_path_parameter(call, "user_id")
     return await call.commit(
         lambda by: call.node.accounts.remove_user(user_id, by),
         lambda _: json_response(UserDeleted(deleted=True, user_id=user_id)),
