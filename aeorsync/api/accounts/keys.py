@@ -394,21 +394,21 @@ def usernames(accounts: Accounts) -> dict[UUID, str]:
 
 
 @dataclass(frozen=True, slots=True)
-class OwnKeys:
+class VisibleKeys:
     """The keys that are visible to a caller."""
 
     records: Sequence[KeyRecord]
     is_limited: bool
 
 
-def own_keys(node: Node, caller: Caller) -> OwnKeys:
+def own_keys(node: Node, caller: Caller) -> VisibleKeys:
     """Return the keys visible to a caller; see the module docstring. Blocking."""
     known = node.accounts.all()
     caller_key = next((one for one in known if one.key_id == caller.key_id), None)
     if caller_key is None or not caller_key.is_limited:
-        return OwnKeys([one for one in known if one.user_id == caller.user], is_limited=False)
+        return VisibleKeys([one for one in known if one.user_id == caller.user], is_limited=False)
     ids = delegation.descendants(known, caller_key.key_id) | {caller_key.key_id}
-    return OwnKeys([one for one in known if one.key_id in ids], is_limited=True)
+    return VisibleKeys([one for one in known if one.key_id in ids], is_limited=True)
 
 
 def key_items(
