@@ -17,7 +17,7 @@ from uuid import UUID
 import msgspec
 from starlette.requests import Request
 
-from aeorsync.api.accounts.keys import issue_key, own_keys
+from aeorsync.api.accounts.keys import issue_key, visible_keys
 from aeorsync.api.accounts.public_links import (
     PublicLinkRequest,
     is_hidden,
@@ -175,7 +175,7 @@ def _links_to(node: Node, caller: Caller, path: TreePath | None) -> list[KeyReco
     now = node.wall.now_ms()
     return [
         record
-        for record in own_keys(node, caller).records
+        for record in visible_keys(node, caller).records
         if record.public_link is not None
         and record.usable(now)
         and path in {None, record.public_link.path}

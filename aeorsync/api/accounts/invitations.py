@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.keys import new_key_owner, own_keys
+from aeorsync.api.accounts.keys import new_key_owner, visible_keys
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
@@ -301,7 +301,7 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
         if inviter is None or not inviter.usable(now):
             raise UnauthorizedError("the key that this code was made with has ended")
         if inviter.user_id != ROOT or inviter.is_limited:
-            known = own_keys(node, Caller(inviter.user_id, key_id=inviter.key_id)).records
+            known = visible_keys(node, Caller(inviter.user_id, key_id=inviter.key_id)).records
     return [one for one in known if one.usable(now)]
 
 

@@ -259,7 +259,7 @@ async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLink
 def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str, ...]:
     if (link := request.public_link) is None:
         return ()
-    known = node.accounts.all() if caller.is_root else own_keys(node, caller).records
+    known = node.accounts.all() if caller.is_root else visible_keys(node, caller).records
     return link_warnings(node, caller, known, paths.parse(link.path), is_upload=link.hand_in)
 
 
@@ -401,7 +401,7 @@ class VisibleKeys:
     is_limited: bool
 
 
-def own_keys(node: Node, caller: Caller) -> VisibleKeys:
+def visible_keys(node: Node, caller: Caller) -> VisibleKeys:
     """Return the keys visible to a caller; see the module docstring. Blocking."""
     known = node.accounts.all()
     caller_key = next((one for one in known if one.key_id == caller.key_id), None)
@@ -448,7 +448,7 @@ def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
 
 
 def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
-    own = own_keys(node, caller)
+    own = visible_keys(node, caller)
     items = key_items(node, base, own.records, caller, shows_bounds=not own.is_limited)
     ids = {record.key_id for record in own.records}
     # The caller must not learn the id of a key that it may not see.
@@ -462,5 +462,5 @@ def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
     """Reject a key that is not visible to the caller."""
     if caller.is_root:
         return
-    if all(record.key_id != key_id for record in own_keys(node, caller).records):
+    if all(record.key_id != key_id for record in visible_keys(node, caller).records):
         raise no_key()
