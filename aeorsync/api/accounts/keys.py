@@ -373,7 +373,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
                 key_id=key_id,
                 label=record.label,
                 expires_at=record.expires_at,
-                rules=_rules_for(call.caller, record),
+                rules=_displayed_rules(call.caller, record),
             )
         ),
     )
@@ -430,7 +430,7 @@ def key_items(
             is_revoked=record.is_revoked,
             expires_at=record.expires_at,
             label=record.label,
-            rules=_rules_for(caller, record),
+            rules=_displayed_rules(caller, record),
             bounds=record.bounds if shows_bounds else (),
             made_by=record.made_by,
             is_current=record.key_id == caller.key_id,
@@ -442,7 +442,7 @@ def key_items(
     ]
 
 
-def _rules_for(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
+def _displayed_rules(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
     """Return a key's rules for display, hiding them if they reveal a hidden link path."""
     return _DENY_ALL_RULES if is_hidden(record, caller.access) else record.rules
 
