@@ -114,7 +114,7 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
 @routes.add("GET", "/auth/keys", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
     """List the caller's API keys, including revoked keys."""
-    reply = await bridge.run(_list, call.node, call.caller, link_base_url(call))
+    reply = await bridge.run(_list_visible_keys, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
@@ -447,7 +447,7 @@ def _displayed_rules(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
     return _DENY_ALL_RULES if is_hidden(record, caller.access) else record.rules
 
 
-def _list(node: Node, caller: Caller, base: str) -> list[KeyItem]:
+def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     own = visible_keys(node, caller)
     items = key_items(node, base, own.records, caller, shows_bounds=not own.is_limited)
     ids = {record.key_id for record in own.records}
