@@ -140,7 +140,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
     key_id = uuid_path_parameter(call, "key_id")
-    await bridge.run(_require_own, call.node, call.caller, key_id)
+    await bridge.run(_require_visible_key, call.node, call.caller, key_id)
     return await commit_revocation(call, key_id, with_descendants=with_descendants)
 
 
@@ -156,7 +156,7 @@ async def update_own_key(call: Call) -> Json[KeyUpdated]:
     """Rename an API key. Root may also change its rules or expiry."""
     patch = await call.body(KeyPatch)
     key_id = uuid_path_parameter(call, "key_id")
-    await bridge.run(_require_own, call.node, call.caller, key_id)
+    await bridge.run(_require_visible_key, call.node, call.caller, key_id)
     is_bare = all(one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id))
     if not is_bare and not call.caller.is_root:
         raise DeniedError(
@@ -458,7 +458,7 @@ def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     ]
 
 
-def _require_own(node: Node, caller: Caller, key_id: UUID) -> None:
+def _require_visible_key(node: Node, caller: Caller, key_id: UUID) -> None:
     """Reject a key that is not visible to the caller."""
     if caller.is_root:
         return
