@@ -16,7 +16,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.errors import BadRequestError
 
-_MAX_NAMED: Final = 10
+_MAX_LISTED_NAMES: Final = 10
 
 
 def link_warnings(
@@ -69,5 +69,5 @@ def _name(node: Node, key: KeyRecord) -> str:
 
 def _format_names(names: Sequence[str]) -> str:
     distinct = sorted(set(names))
-    more = len(distinct) - _MAX_NAMED
-    return ", ".join(distinct[:_MAX_NAMED]) + (f" and {more} more" if more > 0 else "")
+    more = len(distinct) - _MAX_LISTED_NAMES
+    return ", ".join(distinct[:_MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")
