@@ -25,7 +25,7 @@ def link_warnings(
     """Return the warnings for a new link; ``known`` are the keys the caller may see. Blocking."""
     now = node.wall.now_ms()
     others = [one for one in known if one.usable(now) and one.key_id != caller.key_id]
-    links = list(_open_links(node, caller, others))
+    links = list(_active_links(node, caller, others))
     if not is_upload:
         inboxes = [at for at, takes_uploads in links if takes_uploads and is_inside(at, path)]
         text = "This link also shows the files that visitors upload to"
@@ -43,7 +43,7 @@ def link_warnings(
     return tuple(found)
 
 
-def _open_links(
+def _active_links(
     node: Node, caller: Caller, keys: Sequence[KeyRecord]
 ) -> Iterator[tuple[TreePath, bool]]:
     """Yield the path of each link that works now, and whether it is an upload link."""
