@@ -35,7 +35,7 @@ def link_warnings(
         found.append(
             f"Anyone with the download link to {_format_names(above)} can read the uploads."
         )
-    readers = [_name(node, key) for key in others if _may_read(node, key, path)]
+    readers = [_key_display_name(node, key) for key in others if _may_read(node, key, path)]
     if readers:
         found.append(f"These users and API keys can read the uploads: {_format_names(readers)}.")
     if not caller.is_root:
@@ -62,7 +62,7 @@ def _may_read(node: Node, key: KeyRecord, folder: TreePath) -> bool:
     return False
 
 
-def _name(node: Node, key: KeyRecord) -> str:
+def _key_display_name(node: Node, key: KeyRecord) -> str:
     user = None if key.user_id == ROOT else node.accounts.users.get(key.user_id)
     return user.username if user is not None else key.label or str(key.key_id)
 
