@@ -20,7 +20,7 @@ routes = Routes()
 @routes.add(
     "POST", "/auth/token", access=Access.OPEN, request=TokenRequest, errors=(UnauthorizedError,)
 )
-async def make_token(call: Call) -> Json[TokenReply]:
+async def issue_token(call: Call) -> Json[TokenReply]:
     """Exchange an API key for an access token."""
     node = call.node
     request = await call.body(TokenRequest, limits.MAX_LOGIN_JSON)
