@@ -24,7 +24,7 @@ async def issue_token(call: Call) -> Json[TokenReply]:
     """Exchange an API key for an access token."""
     node = call.node
     request = await call.body(TokenRequest, limits.MAX_LOGIN_JSON)
-    record = await check_key(call, request.api_key)
+    record = await verify_login_key(call, request.api_key)
     refresh = None
     if request.include_refresh:
         refresh = await bridge.await_result(
@@ -33,7 +33,7 @@ async def issue_token(call: Call) -> Json[TokenReply]:
     return _token_response(call, record, refresh)
 
 
-async def check_key(call: Call, text: str) -> KeyRecord:
+async def verify_login_key(call: Call, text: str) -> KeyRecord:
     """Return the record of the API key that a client logs in with, and count the attempt.
 
     Only a client that sends the whole key learns whether it is revoked or expired. Failed attempts

@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.accounts.invitations import redeem_code
-from aeorsync.api.accounts.logins import check_key, require_usable
+from aeorsync.api.accounts.logins import verify_login_key, require_usable
 from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller
@@ -94,7 +94,7 @@ async def sign_in(call: Call) -> Json[Session]:
     if looks_like_code(given):
         record = await redeem_code(call, given, request.name)
     else:
-        record = await (check_key(call, given) if request.key else _check_link(call, given))
+        record = await (verify_login_key(call, given) if request.key else _check_link(call, given))
     token = await bridge.await_result(
         node.accounts.chains.begin(record.key_id, record.expires_at, in_browser=True)
     )
