@@ -48,11 +48,11 @@ async def verify_login_key(call: Call, text: str) -> KeyRecord:
         node.count_failed_login(call.request.scope)
         raise api_keys.invalid_key_error()
     node.limits.logins.count_attempt(str(record.key_id), node.wall.monotonic())
-    await require_usable(call, record)
+    await require_valid_key(call, record)
     return record
 
 
-async def require_usable(call: Call, record: KeyRecord) -> None:
+async def require_valid_key(call: Call, record: KeyRecord) -> None:
     """Reject a login with a key that is no longer valid."""
     if record.is_revoked:
         raise UnauthorizedError("API key has been revoked")

@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.accounts.invitations import redeem_code
-from aeorsync.api.accounts.logins import verify_login_key, require_usable
+from aeorsync.api.accounts.logins import verify_login_key, require_valid_key
 from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller
@@ -117,7 +117,7 @@ async def _check_link(call: Call, code: str) -> KeyRecord:
         raise UnauthorizedError(
             "this link was used already, or is too old; for another one: aeorsync console"
         )
-    await require_usable(call, record)
+    await require_valid_key(call, record)
     return record
 
 
