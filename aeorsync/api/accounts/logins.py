@@ -78,7 +78,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     request = await call.body(RefreshRequest, limits.MAX_LOGIN_JSON)
     token = RefreshToken.parse(request.refresh_token)
     node.limits.logins.count_attempt(token.name, node.wall.monotonic())
-    record = await bridge.run(_key_of, node.accounts, token, node.wall.now_ms())
+    record = await bridge.run(_key_of_refresh_token, node.accounts, token, node.wall.now_ms())
     if record is None:
         node.count_failed_login(call.request.scope)
         raise refresh_tokens.invalid_token_error()
@@ -91,7 +91,7 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     return _token_response(call, record, next_token)
 
 
-def _key_of(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord | None:
+def _key_of_refresh_token(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord | None:
     """Return the key of a refresh token's login session, or None if it is no longer valid."""
     session = accounts.chains.get(token)
     record = None if session is None else accounts.by_id(session.key_id)
