@@ -30,7 +30,7 @@ from aeorsync.storage.records.public_links import LinkUse, is_shared_item
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
-MAX_PASSWORD: Final = 256  # characters
+MAX_PASSWORD_LENGTH: Final = 256  # characters
 State = Literal["open", "resting", "ended"]
 
 
@@ -166,8 +166,8 @@ def _check(request: PublicLinkRequest) -> None:
         raise BadRequestError("downloads must be at least 1, and is not valid for an upload link")
     if request.space is not None and (not request.hand_in or request.space < 1):
         raise BadRequestError("space must be at least 1, and is only valid for an upload link")
-    if request.password is not None and not 1 <= len(request.password) <= MAX_PASSWORD:
-        raise BadRequestError(f"a password has 1 to {MAX_PASSWORD} characters")
+    if request.password is not None and not 1 <= len(request.password) <= MAX_PASSWORD_LENGTH:
+        raise BadRequestError(f"a password has 1 to {MAX_PASSWORD_LENGTH} characters")
 
 
 def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
