@@ -31,7 +31,7 @@ from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
 MAX_PASSWORD_LENGTH: Final = 256  # characters
-State = Literal["open", "resting", "ended"]
+LinkStatus = Literal["open", "resting", "ended"]
 
 
 class PublicLinkRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -111,7 +111,7 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
     downloads: int
     handed_in: int
     last_used_at: int | None
-    state: State
+    state: LinkStatus
 
 
 def link_base_url(call: Call) -> str:
@@ -247,7 +247,7 @@ def link_item(
     )
 
 
-def link_state(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> State:
+def link_state(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> LinkStatus:
     """Return the state of a link in a view of the tree."""
     is_used_up = link.downloads is not None and use.downloads >= link.downloads
     if not record.usable(node.wall.now_ms()) or is_used_up or not node.accounts.has_user(record):
