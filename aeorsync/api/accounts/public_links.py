@@ -124,7 +124,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     node, path = call.node, paths.parse(request.path)
     if not node.sharing.is_enabled:
         raise DeniedError("public links are turned off at this node")
-    _check(request)
+    _validate_link_request(request)
     created = await bridge.run(_find, node, call.caller.access, path, hand_in=request.hand_in)
     title = delegation.check_label((request.title or "").strip()) or public_links.default_title(
         path
@@ -161,7 +161,7 @@ def _create_folder_entry(path: TreePath, draft: Draft) -> None:
         draft.write(path, path_state.State(Kind.DIRECTORY, mtime=draft.now_ms * 1_000_000))
 
 
-def _check(request: PublicLinkRequest) -> None:
+def _validate_link_request(request: PublicLinkRequest) -> None:
     if request.downloads is not None and (request.hand_in or request.downloads < 1):
         raise BadRequestError("downloads must be at least 1, and is not valid for an upload link")
     if request.space is not None and (not request.hand_in or request.space < 1):
