@@ -125,7 +125,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if not node.sharing.is_enabled:
         raise DeniedError("public links are turned off at this node")
     _validate_link_request(request)
-    created = await bridge.run(_find, node, call.caller.access, path, hand_in=request.hand_in)
+    created = await bridge.run(_check_shared_entry, node, call.caller.access, path, hand_in=request.hand_in)
     title = delegation.check_label((request.title or "").strip()) or public_links.default_title(
         path
     )
@@ -170,7 +170,7 @@ def _validate_link_request(request: PublicLinkRequest) -> None:
         raise BadRequestError(f"a password has 1 to {MAX_PASSWORD_LENGTH} characters")
 
 
-def _find(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
+def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
     """Check the entry to be shared and return its creation time. Blocking."""
     with node.repository.view() as view:
         visible = view.sight(path)
