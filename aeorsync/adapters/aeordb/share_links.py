@@ -22,7 +22,7 @@ from aeorsync.api.accounts.public_links import (
     PublicLinkRequest,
     is_hidden,
     link_base_url,
-    link_made,
+    new_link_reply,
 )
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.files import changes
@@ -186,7 +186,7 @@ def _to_share_link(node: Node, base: str, record: KeyRecord) -> ShareLink:
     link = record.public_link
     if link is None:
         raise NotFoundError("there is no such link")
-    url = link_made(base, node.seal_secret, record, link).url
+    url = new_link_reply(base, node.seal_secret, record, link).url
     return ShareLink(
         url=url,
         token=url.rpartition("/")[2],

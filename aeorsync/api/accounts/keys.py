@@ -26,7 +26,7 @@ from aeorsync.api.accounts.public_links import (
     is_hidden,
     link_base_url,
     link_item,
-    link_made,
+    new_link_reply,
 )
 from aeorsync.api.accounts.replies import (
     AdminKeyMade,
@@ -248,7 +248,7 @@ async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLink
     def reply(_: str, record: KeyRecord) -> Json[PublicLinkMade]:
         if record.public_link is None:
             raise BadRequestError("this key is not a public link")
-        made = link_made(base, seal, record, record.public_link)
+        made = new_link_reply(base, seal, record, record.public_link)
         return json_response(
             msgspec.structs.replace(made, warnings=warnings or UNSET), 201, NO_STORE
         )

@@ -197,7 +197,7 @@ def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: 
     return 0 if visible is None else visible.winner.created
 
 
-def link_made(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> PublicLinkMade:
+def new_link_reply(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> PublicLinkMade:
     """Return the response for a new link, given `link_base_url` and `Node.seal_secret`."""
     return PublicLinkMade(
         key_id=record.key_id,
