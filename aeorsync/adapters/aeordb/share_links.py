@@ -20,7 +20,7 @@ from starlette.requests import Request
 from aeorsync.api.accounts.keys import issue_key, visible_keys
 from aeorsync.api.accounts.public_links import (
     PublicLinkRequest,
-    is_hidden,
+    is_link_path_hidden,
     link_base_url,
     new_link_reply,
 )
@@ -142,7 +142,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
     """List the public links to a path, in AeorDB's format."""
     path = paths.parse(Query.from_call(call).text("path") or "")
     found = await bridge.run(_links_to, call.node, call.caller, path)
-    told = (record for record in found if not is_hidden(record, call.caller.access))
+    told = (record for record in found if not is_link_path_hidden(record, call.caller.access))
     links = [_to_share_link(call.node, link_base_url(call), record) for record in told]
     return json_response(ShareLinks(path, links), headers=NO_STORE)
 

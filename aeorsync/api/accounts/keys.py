@@ -23,7 +23,7 @@ from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
     as_public_link,
-    is_hidden,
+    is_link_path_hidden,
     link_base_url,
     link_item,
     new_link_reply,
@@ -444,7 +444,7 @@ def key_items(
 
 def _displayed_rules(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
     """Return a key's rules for display, hiding them if they reveal a hidden link path."""
-    return _DENY_ALL_RULES if is_hidden(record, caller.access) else record.rules
+    return _DENY_ALL_RULES if is_link_path_hidden(record, caller.access) else record.rules
 
 
 def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from aeorsync.api.accounts.public_links import is_hidden, link_state
+from aeorsync.api.accounts.public_links import is_link_path_hidden, link_state
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord
@@ -49,7 +49,7 @@ def _active_links(
     """Yield the path of each link that works now, and whether it is an upload link."""
     with node.repository.view() as view:
         for key in keys:
-            if (link := key.public_link) is not None and not is_hidden(key, caller.access):
+            if (link := key.public_link) is not None and not is_link_path_hidden(key, caller.access):
                 use = node.accounts.public_links.use(key.key_id)
                 if link_state(node, view, key, link, use) == "open":
                     yield TreePath(link.path), link.hand_in

@@ -213,7 +213,7 @@ def new_link_reply(base: str, seal: bytes, record: KeyRecord, link: PublicLink) 
     )
 
 
-def is_hidden(record: KeyRecord, access: Access) -> bool:
+def is_link_path_hidden(record: KeyRecord, access: Access) -> bool:
     """Whether a key is a link to a path hidden from the caller, for example after a move."""
     link = record.public_link
     if link is None or access.may_know(link.path) or access.may_enter(link.path):
@@ -231,7 +231,7 @@ def link_item(
     is_known = public_links.digest(secret) == link.secret_hash
     with node.repository.view() as view:
         state = link_state(node, view, record, link, use)
-    is_visible = not is_hidden(record, access)
+    is_visible = not is_link_path_hidden(record, access)
     return PublicLinkItem(
         url=f"{base}/s/{secret}" if is_known and is_visible else None,
         path=link.path if is_visible else "",
