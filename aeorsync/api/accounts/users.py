@@ -45,7 +45,7 @@ routes = Routes()
     errors=(ConflictError,),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def make_user(call: Call) -> Json[UserReply]:
+async def create_user(call: Call) -> Json[UserReply]:
     """Create a user."""
     request = await call.body(UserRequest)
     now = call.node.wall.now_ms()
