@@ -89,7 +89,7 @@ async def show_user(call: Call) -> Json[UserReply]:
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def change_user(call: Call) -> Json[UserReply]:
+async def update_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
     changes = _changes(await call.body(UserPatch))
     user_id = uuid_path_parameter(call, "user_id")
