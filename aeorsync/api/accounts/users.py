@@ -91,7 +91,7 @@ async def show_user(call: Call) -> Json[UserReply]:
 )
 async def update_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
-    changes = _changes(await call.body(UserPatch))
+    changes = _patched_fields(await call.body(UserPatch))
     user_id = uuid_path_parameter(call, "user_id")
     users = call.node.accounts.users
     others = [user for user in await bridge.run(users.all) if user.user_id != user_id]
@@ -113,7 +113,7 @@ async def delete_user(call: Call) -> Json[UserDeleted]:
     )
 
 
-def _changes(patch: UserPatch) -> dict[str, object]:
+def _patched_fields(patch: UserPatch) -> dict[str, object]:
     """Return the fields that a patch changes."""
     changes: dict[str, object] = {}
     if patch.username is not UNSET:
