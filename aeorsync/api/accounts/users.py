@@ -68,7 +68,7 @@ async def create_user(call: Call) -> Json[UserReply]:
 @routes.add("GET", "/system/users", parameters=PAGING_PARAMETERS)
 async def list_users(call: Call) -> Json[UsersReply]:
     """List the users."""
-    reply = UsersReply(await bridge.run(_replies, call.node))
+    reply = UsersReply(await bridge.run(_all_user_replies, call.node))
     return list_response(call, reply, lambda one: one.user_id)
 
 
@@ -76,7 +76,7 @@ async def list_users(call: Call) -> Json[UsersReply]:
 async def show_user(call: Call) -> Json[UserReply]:
     """Get a user."""
     user_id = uuid_path_parameter(call, "user_id")
-    for reply in await bridge.run(_replies, call.node):
+    for reply in await bridge.run(_all_user_replies, call.node):
         if reply.user_id == user_id:
             return json_response(reply)
     raise no_user()
@@ -137,7 +137,7 @@ def _user_reply(user: UserRecord, others: list[UserRecord]) -> UserReply:
     return UserReply(**msgspec.structs.asdict(user), is_duplicate=is_duplicate)
 
 
-def _replies(node: Node) -> list[UserReply]:
+def _all_user_replies(node: Node) -> list[UserReply]:
     users = node.accounts.users.all()
     duplicate_ids = duplicates(users)
     return [
