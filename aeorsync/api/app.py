@@ -98,7 +98,7 @@ from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.content.files import LostChunkError
 
-API: tuple[Endpoint, ...] = tuple(
+API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
     endpoint
     for module in (
         *(health, logins, keys, invitations, users),

@@ -6,7 +6,7 @@ from aeorsync.adapters import active_debian_sync
 from aeorsync.adapters.aeordb import my_events, share_links
 from aeorsync.adapters.dnsplane import dashboard
 from aeorsync.adapters.harper import operations
-from aeorsync.api.app import API
+from aeorsync.api.app import API_ENDPOINTS
 from aeorsync.api.console.pages import HOME
 from aeorsync.api.web import openapi
 from aeorsync.api.web.endpoint import Endpoint
@@ -22,7 +22,7 @@ def endpoints(*, has_console: bool = True) -> tuple[Endpoint, ...]:
     """Return the route table of a node, with or without its web console."""
     rows = tuple(
         row
-        for row in (*API, *_COMPATIBILITY_ROUTES)
+        for row in (*API_ENDPOINTS, *_COMPATIBILITY_ROUTES)
         if has_console or not row.path.startswith(HOME)
     )
     return (*rows, openapi.endpoint(rows))

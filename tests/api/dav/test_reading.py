@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from aeorsync.api.app import API, App
+from aeorsync.api.app import API_ENDPOINTS, App
 from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
@@ -169,6 +169,6 @@ def test_options_lists_methods_and_advertises_dav_to_windows_at_the_root(call: B
 
 
 async def test_options_asterisk_is_answered_without_a_key() -> None:
-    async with serving(App(StartupGate(SystemClock()), API)) as site:
+    async with serving(App(StartupGate(SystemClock()), API_ENDPOINTS)) as site:
         reply = await site.say(b"OPTIONS * HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
     assert (statuses(reply), b"PROPFIND" in reply) == ([200], True)
