@@ -117,7 +117,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
 """The endpoints of a node. `server.endpoints` builds the route table from them."""
 
 _REQUEST_ID = re.compile(rb"[!-~]{1,128}\Z")
-_PEERS = b"peers"
+_PEERS_QUOTA_ACCOUNT = b"peers"
 _BY_COOKIE = (b"cross-origin-resource-policy", b"same-origin")
 """Prevents pages of other origins from loading responses that a cookie authenticated."""
 _CACHING = b"cache-control"
@@ -216,7 +216,7 @@ class App:
         scope["path_prefix"] = match.prefix
         scope["path_params"] = match.segments
         memory = stack.enter_context(
-            node.limits.budget.new_reservation(_PEERS if caller.is_peer else caller.quota_account)
+            node.limits.budget.new_reservation(_PEERS_QUOTA_ACCOUNT if caller.is_peer else caller.quota_account)
         )
         lending = scope.get("extensions", {}).get(long_body.EXTENSION, nullcontext)
         stack.enter_context(lending(memory))
