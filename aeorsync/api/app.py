@@ -118,7 +118,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
 
 _REQUEST_ID = re.compile(rb"[!-~]{1,128}\Z")
 _PEERS_QUOTA_ACCOUNT = b"peers"
-_BY_COOKIE = (b"cross-origin-resource-policy", b"same-origin")
+_SAME_ORIGIN_POLICY = (b"cross-origin-resource-policy", b"same-origin")
 """Prevents pages of other origins from loading responses that a cookie authenticated."""
 _CACHING = b"cache-control"
 _NO_STORE = (_CACHING, b"no-store")
@@ -290,7 +290,7 @@ class _Sender:
         if self._is_url_secret:
             self._fields.append((b"referrer-policy", b"no-referrer"))
         elif credentials.find_cookie_token(scope) is not None:
-            self._fields.append(_BY_COOKIE)
+            self._fields.append(_SAME_ORIGIN_POLICY)
 
     async def __call__(self, message: Message) -> None:
         if message["type"] == "http.response.start":
