@@ -122,7 +122,7 @@ _SAME_ORIGIN_POLICY = (b"cross-origin-resource-policy", b"same-origin")
 """Prevents pages of other origins from loading responses that a cookie authenticated."""
 _CACHE_CONTROL = b"cache-control"
 _NO_STORE = (_CACHE_CONTROL, b"no-store")
-_PRIVATE = (_CACHE_CONTROL, b"private, no-cache")
+_PRIVATE_NO_CACHE = (_CACHE_CONTROL, b"private, no-cache")
 """The cache policy of every response that is not `_NO_STORE`. A caching proxy might ignore
 credentials and serve one caller's response, or error, to anyone. Browsers revalidate before each
 use."""
@@ -300,7 +300,7 @@ class _Sender:
                 if message["status"] == UnauthorizedError.status:
                     self._fields += auth_challenges(self._scope)
                 headers = message["headers"]
-                caching = _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE
+                caching = _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE_NO_CACHE
                 headers = [field for field in headers if field[0] != _CACHE_CONTROL]
                 message["headers"] = [*headers, *self._fields, caching]
         elif not self._has_body:
