@@ -236,8 +236,8 @@ async def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
         return await _dispatch_write(call, endpoint, scope)
     if READ_CONSISTENCY_PARAMETERS[0] in endpoint.parameters:
         async with consistency.read_consistency(call):
-            return await _handle(call, endpoint)
-    return await _handle(call, endpoint)
+            return await _run_handler(call, endpoint)
+    return await _run_handler(call, endpoint)
 
 
 async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Response:
@@ -255,7 +255,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             is_alike=lambda: not call.node.repository.policies.table.has_writers,
         )
         try:
-            response = await _handle(
+            response = await _run_handler(
                 replace(call, idempotency=idempotency, intent=intent), endpoint
             )
             await idempotency.store_response(response)
@@ -268,7 +268,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
         return await acknowledgment.wait_for_acks(response)
 
 
-async def _handle(call: Call, endpoint: Endpoint) -> Response:
+async def _run_handler(call: Call, endpoint: Endpoint) -> Response:
     await parameters.reject_unused_input(call, endpoint)
     return await endpoint.handler(await revision.with_revision(call, endpoint))
 
