@@ -149,7 +149,7 @@ class App:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one HTTP request. The server supports neither lifespan events nor WebSockets."""
         scope["raw_path"] = _raw_path(scope)
-        sender = _Sender(scope, send, self._gate.node, self._cors)
+        sender = _ResponseSender(scope, send, self._gate.node, self._cors)
         try:
             with ExitStack() as stack:
                 response = await self._respond(scope, receive, stack)
@@ -273,7 +273,7 @@ async def _run_handler(call: Call, endpoint: Endpoint) -> Response:
     return await endpoint.handler(await revision.with_revision(call, endpoint))
 
 
-class _Sender:
+class _ResponseSender:
     """Sends one response, adding the common headers and recording metrics."""
 
     def __init__(self, scope: Scope, send: Send, node: Node | None, cors: Cors) -> None:
@@ -331,7 +331,7 @@ def _request_id(scope: Scope) -> bytes:
     return str(randomness.uuid()).encode()
 
 
-def _log_unexpected_error(error: Exception, scope: Scope, sender: _Sender) -> None:
+def _log_unexpected_error(error: Exception, scope: Scope, sender: _ResponseSender) -> None:
     if problems.is_expected(error):
         return
     _log.error(
