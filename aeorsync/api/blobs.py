@@ -84,7 +84,7 @@ from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.sync import pack as pack_map
 
-_DIGITS = 18
+_MAX_SIZE_DIGITS = 18
 FRAMES = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
 _GROUP: Final = 16
 """Number of chunks that are built or described in one thread call."""
@@ -220,7 +220,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     permissions.require_writer(call)
     query = Query.from_call(call)
     announced = call.request.headers.get(COMING, "")
-    if announced.isdecimal() and len(announced) <= _DIGITS:
+    if announced.isdecimal() and len(announced) <= _MAX_SIZE_DIGITS:
         await bridge.run(call.node.repository.store.disk_space.require, int(announced))
     # Another process may get the request that commits them.
     flushes = not query.flag("volatile") or call.node.repository.store.is_shared
