@@ -85,7 +85,7 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.sync import pack as pack_map
 
 _MAX_SIZE_DIGITS = 18
-FRAMES = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
+FRAMES_CONTENT_TYPE = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
 _GROUP: Final = 16
 """Number of chunks that are built or described in one thread call."""
 MAX_STRETCH: Final = 64 * MIB
@@ -208,7 +208,7 @@ def _store(call: Call, chunk: StoredChunk) -> Taken:
     access=Access.USER,
     errors=(OverloadedError,),
     parameters=(
-        FRAMES,
+        FRAMES_CONTENT_TYPE,
         Parameter("volatile", {"type": "boolean"}, "Respond before the chunks are durable."),
         Parameter("after", {"type": "string"}, "Ignored. Older clients send it."),
         Parameter(COMING, {"type": "integer"}, "Bytes that are about to be sent.", "header"),

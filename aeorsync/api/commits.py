@@ -20,7 +20,7 @@ from functools import partial
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.blobs import FRAMES, plain_chunks
+from aeorsync.api.blobs import FRAMES_CONTENT_TYPE, plain_chunks
 from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.frames import ChunkReceiver, read_frames
 from aeorsync.api.files.symlinks import check_target
@@ -100,7 +100,7 @@ routes = Routes()
     access=Access.USER,
     request=CommitRequest,
     errors=(ConflictError, PreconditionError, OverloadedError),
-    parameters=(FRAMES, IDEMPOTENCY_KEY),
+    parameters=(FRAMES_CONTENT_TYPE, IDEMPOTENCY_KEY),
     sees=Revisions.CURRENT,
 )
 async def commit(call: Call) -> Json[CommitReply]:
