@@ -86,7 +86,7 @@ from aeorsync.wire.sync import pack as pack_map
 
 _MAX_SIZE_DIGITS = 18
 FRAMES_CONTENT_TYPE = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
-_GROUP: Final = 16
+_CHUNKS_PER_CALL: Final = 16
 """Number of chunks that are built or described in one thread call."""
 MAX_STRETCH: Final = 64 * MIB
 
@@ -308,8 +308,8 @@ async def _stream_signatures(
     repository: Repository, names: Sequence[bytes]
 ) -> AsyncIterator[bytes]:
     yield framing.encode(Kind.HEADER, pack_map({}))
-    for at in range(0, len(names), _GROUP):
-        yield await bridge.run(_encode_signatures, repository, names[at : at + _GROUP])
+    for at in range(0, len(names), _CHUNKS_PER_CALL):
+        yield await bridge.run(_encode_signatures, repository, names[at : at + _CHUNKS_PER_CALL])
     yield framing.encode(Kind.END, pack_map({}))
 
 
@@ -349,8 +349,8 @@ async def follow_recipes(call: Call) -> Json[RecipesReply]:
         allowed = await call.node.files.chunk_access.filter_readable(call.caller.access, bases)
         refused: list[str] = []
         async with ChunkReceiver(call, memory) as receiver:
-            for at in range(0, len(wanted), _GROUP):
-                group = wanted[at : at + _GROUP]
+            for at in range(0, len(wanted), _CHUNKS_PER_CALL):
+                group = wanted[at : at + _CHUNKS_PER_CALL]
                 permitted = [one for one in group if allowed.issuperset(one.bases)]
                 built = await bridge.run(_build_chunks, call.node.repository, permitted)
                 await receiver.add(list(built.values()))
