@@ -88,7 +88,7 @@ _MAX_SIZE_DIGITS = 18
 FRAMES_CONTENT_TYPE = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
 _CHUNKS_PER_CALL: Final = 16
 """Number of chunks that are built or described in one thread call."""
-MAX_STRETCH: Final = 64 * MIB
+MAX_STRETCH_BYTES: Final = 64 * MIB
 
 routes = Routes()
 
@@ -434,8 +434,8 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
 
 
 def _check_stretch_size(size: int) -> None:
-    if size > MAX_STRETCH:
-        raise TooLargeError(f"a stretch has at most {MAX_STRETCH} bytes; send shorter ones")
+    if size > MAX_STRETCH_BYTES:
+        raise TooLargeError(f"a stretch has at most {MAX_STRETCH_BYTES} bytes; send shorter ones")
 
 
 def _cut_chunks(chunker: Chunker, piece: bytes, is_end: bool) -> list[StoredChunk]:  # noqa: FBT001

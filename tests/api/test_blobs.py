@@ -237,7 +237,7 @@ def test_stretches_of_any_length_give_the_chunks_of_the_whole_file(
     assert chunks == names(*chunker.feed(FILM)) + names(chunker.finish())
     committed(call, {"path": "/mine/film", "chunks": chunks}, token=key)
     assert call.read("/mine/film") == FILM
-    with patch.object(blobs, "MAX_STRETCH", len(FILM) - 1):
+    with patch.object(blobs, "MAX_STRETCH_BYTES", len(FILM) - 1):
         assert call.status("POST", "/blobs/stretches", content=FILM) == 413
 
 
