@@ -94,7 +94,7 @@ routes = Routes()
 
 
 @routes.add("GET", "/blobs/config", access=Access.USER)
-async def config(call: Call) -> Json[ConfigReply]:
+async def get_chunking_config(call: Call) -> Json[ConfigReply]:
     """Get the cluster id and the chunking parameters."""
     return json_response(
         ConfigReply(
