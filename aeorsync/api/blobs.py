@@ -126,7 +126,7 @@ async def get_chunking_config(call: Call) -> Json[ConfigReply]:
     ),
     errors=(OverloadedError,),
 )
-async def check(call: Call) -> Json[CheckReply] | Response:
+async def check_chunks(call: Call) -> Json[CheckReply] | Response:
     """Check which chunks the node already has.
 
     Those chunks are retained for a day.
