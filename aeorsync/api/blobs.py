@@ -168,7 +168,7 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     """Upload one chunk."""
     permissions.require_writer(call)
     name = parse_hash(call.request.path_params["hash"])
-    data = await _small_body(call)
+    data = await _read_chunk_body(call)
     chunk = StoredChunk(name, 0, len(data), data)
     result = await bridge.run(_store, call, chunk)
     before = await call.node.files.chunk_access.record_uploads(
@@ -181,7 +181,7 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     return json_response(StoredReply("exists", name.hex()))
 
 
-async def _small_body(call: Call) -> bytes:
+async def _read_chunk_body(call: Call) -> bytes:
     try:
         return await call.bytes(limits.MAX_CHUNK)
     except TooLargeError as error:
