@@ -170,7 +170,7 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
     name = parse_hash(call.request.path_params["hash"])
     data = await _read_chunk_body(call)
     chunk = StoredChunk(name, 0, len(data), data)
-    result = await bridge.run(_store, call, chunk)
+    result = await bridge.run(_store_chunk, call, chunk)
     before = await call.node.files.chunk_access.record_uploads(
         call.caller.owner, call.caller.access, [name]
     )
@@ -192,7 +192,7 @@ async def _read_chunk_body(call: Call) -> bytes:
         raise too_large from error
 
 
-def _store(call: Call, chunk: StoredChunk) -> Taken:
+def _store_chunk(call: Call, chunk: StoredChunk) -> Taken:
     repository = call.node.repository
     try:
         result = repository.take_in([chunk])
