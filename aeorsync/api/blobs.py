@@ -248,7 +248,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
         Parameter("X-AeorDB-Hash", {"type": "string"}, "The requested hash.", "header"),
     ),
 )
-async def get(call: Call) -> Response:
+async def download_by_hash(call: Call) -> Response:
     """Download a chunk, or a file by its identity hash."""
     name = parse_hash(call.request.path_params["hash"])
     node, access = call.node, call.caller.access
