@@ -254,7 +254,7 @@ async def download_by_hash(call: Call) -> Response:
     node, access = call.node, call.caller.access
     headers = {"X-AeorDB-Hash": name.hex(), "X-Content-Type-Options": "nosniff"}
     is_readable = bool(await node.files.chunk_access.filter_readable(access, [name]))
-    if is_readable and await bridge.run(_should_be_here, node, name):
+    if is_readable and await bridge.run(_may_exist_in_cluster, node, name):
         with suppress(LostChunkError):
             data = await with_recovery(node, node.repository.plain_chunk, name)
             return Response(bytes(data), headers=headers, media_type=media_types.UNKNOWN)
@@ -271,7 +271,7 @@ async def download_by_hash(call: Call) -> Response:
     return response
 
 
-def _should_be_here(node: Node, name: bytes) -> bool:
+def _may_exist_in_cluster(node: Node, name: bytes) -> bool:
     repository = node.repository
     is_elsewhere = repository.placement.is_limited
     return is_elsewhere or repository.damage.is_lost(name) or not repository.missing([name])
