@@ -293,7 +293,7 @@ def _may_exist_in_cluster(node: Node, name: bytes) -> bool:
     takes_bytes=True,
     media=(FRAMES_TYPE,),
 )
-async def describe_parts(call: Call) -> Response:
+async def get_chunk_signatures(call: Call) -> Response:
     """Get the hashes of the parts of chunks, for computing deltas."""
     permissions.require_login(call)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
