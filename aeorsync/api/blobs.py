@@ -314,11 +314,11 @@ async def _stream_signatures(
 
 
 def _encode_signatures(repository: Repository, names: Sequence[bytes]) -> bytes:
-    found = plain_chunks(repository, names)
+    found = read_plain_chunks(repository, names)
     return b"".join(encode_parts(name, chunk_signature(data)) for name, data in found.items())
 
 
-def plain_chunks(
+def read_plain_chunks(
     repository: Repository, names: Sequence[bytes]
 ) -> dict[bytes, bytes | memoryview]:
     """Return the data of the chunks that are stored locally and intact. Blocking."""
@@ -373,7 +373,7 @@ def _build_chunks(repository: Repository, wanted: Sequence[Delta]) -> dict[bytes
     """Build chunks from recipes and return them by id, omitting those that fail."""
     found = {}
     for recipe in wanted:
-        plain = plain_chunks(repository, recipe.bases)
+        plain = read_plain_chunks(repository, recipe.bases)
         if len(plain) < len(set(recipe.bases)):
             continue
         try:

@@ -20,7 +20,7 @@ from functools import partial
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.blobs import FRAMES_CONTENT_TYPE, plain_chunks
+from aeorsync.api.blobs import FRAMES_CONTENT_TYPE, read_plain_chunks
 from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.frames import ChunkReceiver, read_frames
 from aeorsync.api.files.symlinks import check_target
@@ -511,7 +511,7 @@ def _media_types(
     """Return the media type to store with each file."""
     detected, unseen = dict(chunks.detected_types), sorted(chunks.first_chunks.difference(chunks.detected_types))
     for at in range(0, len(unseen), _HEADS):
-        for name, data in plain_chunks(repository, unseen[at : at + _HEADS]).items():
+        for name, data in read_plain_chunks(repository, unseen[at : at + _HEADS]).items():
             detected[name] = media_types.type_of_bytes(data)
     nothing = media_types.type_of_bytes(b"")
     return [
