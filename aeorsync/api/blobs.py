@@ -339,7 +339,7 @@ def read_plain_chunks(
     ),
     takes_bytes=True,
 )
-async def follow_recipes(call: Call) -> Json[RecipesReply]:
+async def apply_recipes(call: Call) -> Json[RecipesReply]:
     """Build new chunks from stored chunks and recipes."""
     permissions.require_writer(call)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
