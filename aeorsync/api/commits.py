@@ -83,7 +83,7 @@ from aeorsync.wire.framing import Kind as FrameKind
 from aeorsync.wire.headers import SAID_HEADER, parse_closed
 from aeorsync.wire.sync import FRAMES_TYPE
 
-_UNPACKED = 4
+_PARSED_HEADER_FACTOR = 4
 """Bytes of memory that one byte of a msgpack header takes once it is parsed."""
 _LIST_HEADS = {b"\xdc": 3, b"\xdd": 5}
 """The first byte of a msgpack array, and the offset at which its length field ends."""
@@ -241,7 +241,7 @@ async def _read_framed_commit(
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, memory, limits.MAX_BLOBS_JSON)
     first, rest = await _first(batches)
-    memory.reserve(_UNPACKED * len(first.payload))
+    memory.reserve(_PARSED_HEADER_FACTOR * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
     async with ChunkReceiver(call, memory, chunks.note, flushes=False) as receiver:
