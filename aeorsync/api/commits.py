@@ -85,7 +85,7 @@ from aeorsync.wire.sync import FRAMES_TYPE
 
 _PARSED_HEADER_FACTOR = 4
 """Bytes of memory that one byte of a msgpack header takes once it is parsed."""
-_LIST_HEADS = {b"\xdc": 3, b"\xdd": 5}
+_ARRAY_HEADER_SIZES = {b"\xdc": 3, b"\xdd": 5}
 """The first byte of a msgpack array, and the offset at which its length field ends."""
 _decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
 _HEADS = 64
@@ -289,7 +289,7 @@ def _count(header: bytes) -> int:
     except UNREADABLE:
         return 0
     heads = (bytes(memoryview(one)[:5]) for one in lists)
-    *changes, stated = (int.from_bytes(head[1 : _LIST_HEADS.get(head[:1], 0)]) for head in heads)
+    *changes, stated = (int.from_bytes(head[1 : _ARRAY_HEADER_SIZES.get(head[:1], 0)]) for head in heads)
     return max(sum(changes), stated)
 
 
