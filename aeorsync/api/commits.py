@@ -88,7 +88,7 @@ _PARSED_HEADER_FACTOR = 4
 _ARRAY_HEADER_SIZES = {b"\xdc": 3, b"\xdd": 5}
 """The first byte of a msgpack array, and the offset at which its length field ends."""
 _decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
-_HEADS = 64
+_SNIFF_BATCH_SIZE = 64
 """Number of chunks that are read at a time to detect media types."""
 
 routes = Routes()
@@ -510,8 +510,8 @@ def _media_types(
 ) -> list[str]:
     """Return the media type to store with each file."""
     detected, unseen = dict(chunks.detected_types), sorted(chunks.first_chunks.difference(chunks.detected_types))
-    for at in range(0, len(unseen), _HEADS):
-        for name, data in read_plain_chunks(repository, unseen[at : at + _HEADS]).items():
+    for at in range(0, len(unseen), _SNIFF_BATCH_SIZE):
+        for name, data in read_plain_chunks(repository, unseen[at : at + _SNIFF_BATCH_SIZE]).items():
             detected[name] = media_types.type_of_bytes(data)
     nothing = media_types.type_of_bytes(b"")
     return [
