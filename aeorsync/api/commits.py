@@ -137,7 +137,7 @@ async def commit(call: Call) -> Json[CommitReply]:
 
 
 @routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
-async def committed(call: Call) -> Json[CommitReply] | Response:
+async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
     """Get the stored response to a commit.
 
     This includes commits that a peer executed.

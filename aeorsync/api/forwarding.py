@@ -30,7 +30,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.wire.headers import CONSISTENCY, FROM_HEADER, READ, REPEAT_HEADER
 
 _LINKED: Final = (
-    commits.committed,
+    commits.get_commit_response,
     metrics.show_health,
     metrics.show_history,
     sessions.sign_in,  # sign-in links are held by one process
