@@ -160,7 +160,7 @@ async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
         Parameter(SAID_HEADER, {"type": "string"}, "Digest of the original request.", "header"),
     ),
 )
-async def committed_here(call: Call) -> Json[CommitReply] | Response:
+async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Response:
     """Get the stored response to a commit that this node executed, for a peer."""
     owner, name = (call.request.path_params[part] for part in ("owner", "op"))
     stored = None
