@@ -240,7 +240,7 @@ async def _read_framed_commit(
 ) -> CommitRequest:
     """Read a commit in frames, and store the chunks that come with it."""
     batches = read_frames(call, memory, limits.MAX_BLOBS_JSON)
-    first, rest = await _first(batches)
+    first, rest = await _read_header_frame(batches)
     memory.reserve(_PARSED_HEADER_FACTOR * len(first.payload))
     request = await bridge.run(_parse_header, first, chunks)
     _identify_request(call, request, first.payload)
@@ -258,7 +258,7 @@ def _identify_request(call: Call, request: CommitRequest, body: bytes) -> None:
         call.idempotency.add_to_digest(body)
 
 
-async def _first(batches: AsyncIterator[list[Frame]]) -> tuple[Frame, list[Frame]]:
+async def _read_header_frame(batches: AsyncIterator[list[Frame]]) -> tuple[Frame, list[Frame]]:
     async for frames in batches:
         if frames[0].kind is FrameKind.HEADER:
             return frames[0], frames[1:]
