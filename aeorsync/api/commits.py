@@ -282,7 +282,7 @@ class _RawHeaderLists(msgspec.Struct, frozen=True):
     origins: msgspec.Raw = msgspec.Raw()
 
 
-def _count(header: bytes) -> int:
+def _count_header_changes(header: bytes) -> int:
     """Count a header's changes or origins without parsing them. Ignores lists under 16."""
     try:
         lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_RawHeaderLists))
@@ -294,7 +294,7 @@ def _count(header: bytes) -> int:
 
 
 def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
-    _check_change_count(_count(frame.payload))
+    _check_change_count(_count_header_changes(frame.payload))
     try:
         request = _decode(frame.payload)
     except UNREADABLE:
