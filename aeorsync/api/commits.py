@@ -299,12 +299,12 @@ def _parse_header(frame: Frame, chunks: CommitChunks) -> CommitRequest:
         request = _decode(frame.payload)
     except UNREADABLE:
         # This path is slower, but gives a more specific error.
-        request = convert_json(_plain(frame.payload), CommitRequest)
+        request = convert_json(_unpack_header(frame.payload), CommitRequest)
     chunks.register_files(request)
     return request
 
 
-def _plain(payload: bytes) -> object:
+def _unpack_header(payload: bytes) -> object:
     try:
         return msgspec.msgpack.decode(payload)
     except UNREADABLE as error:
