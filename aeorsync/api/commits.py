@@ -1,7 +1,7 @@
 """``POST /blobs/commit``: applies many changes atomically.
 
 1. The request is read, along with any chunks that it contains.
-2. `to_batch` validates everything that does not depend on the current tree, composes the files
+2. `build_change_batch` validates everything that does not depend on the current tree, composes the files
    from their chunks, and determines their media types.
 3. One operation of the writer thread applies all changes (`storage.changes.batch`), and assigns
    identities to renamed and new entries (`storage.changes.origins`).
@@ -124,7 +124,7 @@ async def commit(call: Call) -> Json[CommitReply]:
             )
         # The writer thread checks each path again and blocks other writes, so cache the results.
         caller = replace(caller, access=caller.access.with_cache())
-        checking = partial(to_batch, node, caller, request, chunks, denied)
+        checking = partial(build_change_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
         stated = await bridge.run(_origins, node, request) if request.origins else []
         step = _CommitOperation(
@@ -314,7 +314,7 @@ def _unpack_header(payload: bytes) -> object:
 # Validating the request
 
 
-def to_batch(
+def build_change_batch(
     node: Node,
     caller: Caller,
     request: CommitRequest,
