@@ -126,7 +126,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         caller = replace(caller, access=caller.access.with_cache())
         checking = partial(build_change_batch, node, caller, request, chunks, denied)
         changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
-        stated = await bridge.run(_origins, node, request) if request.origins else []
+        stated = await bridge.run(_validate_origins, node, request) if request.origins else []
         step = _CommitOperation(
             node, permissions.feed_positions_for(call), request, changes, stated
         )
@@ -359,7 +359,7 @@ def build_change_batch(
     )
 
 
-def _origins(node: Node, request: CommitRequest) -> list[Origin]:
+def _validate_origins(node: Node, request: CommitRequest) -> list[Origin]:
     """Validate the origins. A path has at most one, and is the source of at most one."""
     found: dict[TreePath, Origin] = {}
     sources: set[TreePath] = set()
