@@ -365,8 +365,8 @@ def _validate_origins(node: Node, request: CommitRequest) -> list[Origin]:
     sources: set[TreePath] = set()
     for item in request.origins:
         with error_path(item.path):
-            path = _parsed(item.path)
-            source = None if item.source is None else _parsed(item.source)
+            path = _non_root_path(item.path)
+            source = None if item.source is None else _non_root_path(item.source)
             if path in found or source in sources or source == path:
                 raise _duplicate_path_error(path)
             base = None
@@ -389,7 +389,7 @@ def _path_and_base(
     """Return the path of a change, and the versions that the client had seen there."""
     # Not `error_path`: a commit has thousands of changes, and `try` costs nothing without errors.
     try:
-        path = _parsed(item.path)
+        path = _non_root_path(item.path)
         if not caller.access.is_everything and not any(caller.access.may(path, op) for op in ops):
             raise not_found_error(path)
         return path, None if item.base is None else etag_headers.base_vector(node, path, item.base)
@@ -398,7 +398,7 @@ def _path_and_base(
         raise
 
 
-def _parsed(text: str) -> TreePath:
+def _non_root_path(text: str) -> TreePath:
     path = paths.parse(text)
     if path == ROOT:
         raise BadRequestError("the root is always there, and cannot be replaced")
@@ -408,7 +408,7 @@ def _parsed(text: str) -> TreePath:
 def _folder(item: CommitFolder) -> Folder:
     with error_path(item.path):
         return Folder(
-            _parsed(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode)
+            _non_root_path(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode)
         )
 
 
