@@ -332,7 +332,7 @@ def build_change_batch(
         Delete(*_path_and_base(node, caller, item, Op.DELETE), item.folder, item.confirmed)
         for item in request.deletes
     ]
-    folders = [_folder(item) for item in request.folders]
+    folders = [_folder_change(item) for item in request.folders]
     targets = [_path_and_base(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
     links = [_link(node, caller, item) for item in request.links]
     _check_names(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
@@ -405,7 +405,7 @@ def _non_root_path(text: str) -> TreePath:
     return path
 
 
-def _folder(item: CommitFolder) -> Folder:
+def _folder_change(item: CommitFolder) -> Folder:
     with error_path(item.path):
         return Folder(
             _non_root_path(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode)
