@@ -344,7 +344,7 @@ def build_change_batch(
     contents = node.repository.compose(plans, KnownHashes(chunks.hashes, old, denied))
     kinds = _media_types(node.repository, plans, chunks)
     files = [
-        Put(path, _state(file, content, kind), base)
+        Put(path, _file_state(file, content, kind), base)
         for (path, base), file, content, kind in zip(
             targets, request.files, contents, kinds, strict=True
         )
@@ -412,7 +412,7 @@ def _folder_change(item: CommitFolder) -> Folder:
         )
 
 
-def _state(file: CommitFile, content: Content, kind: str) -> FileState:
+def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
     try:
         kept = modes.close(kind, parse_closed(file.mode))
     except AeorError as error:
