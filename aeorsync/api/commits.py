@@ -334,7 +334,7 @@ def build_change_batch(
     ]
     folders = [_folder_change(item) for item in request.folders]
     targets = [_path_and_base(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
-    links = [_link(node, caller, item) for item in request.links]
+    links = [_symlink_change(node, caller, item) for item in request.links]
     _check_names(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
     plans = chunks.plans
     changed = [
@@ -422,7 +422,7 @@ def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
     return FileState(content, kept, file.executable, mtime, has_exact_mode=file.exact_mode)
 
 
-def _link(node: Node, caller: Caller, item: CommitLink) -> Put:
+def _symlink_change(node: Node, caller: Caller, item: CommitLink) -> Put:
     path, base = _path_and_base(node, caller, item, Op.CREATE, Op.UPDATE)
     with error_path(item.path):
         content = check_target(path, item.target)
