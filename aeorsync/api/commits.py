@@ -335,7 +335,7 @@ def build_change_batch(
     folders = [_folder_change(item) for item in request.folders]
     targets = [_path_and_base(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
     links = [_symlink_change(node, caller, item) for item in request.links]
-    _check_names(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
+    _reject_duplicate_paths(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
     plans = chunks.plans
     changed = [
         path for (path, base), plan in zip(targets, plans, strict=True) if base and plan.chunks
@@ -435,7 +435,7 @@ def _clamp_optional_mtime(mtime_ns: int | None) -> int | None:
     return None if mtime_ns is None else clamp_mtime(mtime_ns)
 
 
-def _check_names(
+def _reject_duplicate_paths(
     deletes: Sequence[Delete],
     folders: Sequence[Folder],
     puts: Iterable[tuple[TreePath, Vector | None]],
