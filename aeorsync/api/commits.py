@@ -211,7 +211,7 @@ class CommitChunks:
         _check_change_count(len(request.origins))
         for file in request.files:
             try:
-                plan, kind = _plan(file), _stated_kind(file)
+                plan, kind = _file_plan(file), _stated_kind(file)
             except AeorError as error:
                 error.details.setdefault("path", file.path)
                 raise
@@ -477,7 +477,7 @@ def _listed_chunk_ids(file: CommitFile) -> list[bytes]:
     return [parse_hash(text) for text in listed] if listed else parse_ids(file.chunk_ids)
 
 
-def _plan(file: CommitFile) -> FilePlan:
+def _file_plan(file: CommitFile) -> FilePlan:
     if file.path.endswith("/"):
         raise BadRequestError("a path that ends in a slash is a folder")
     whole = None if file.content_hash is None else parse_hash(file.content_hash)

@@ -125,7 +125,7 @@ def test_commit_that_can_never_fit_into_memory_gets_413_not_429(
 def test_commit_size_is_checked_before_its_changes_are_decoded(
     common: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(commits, "_plan", never)
+    monkeypatch.setattr(commits, "_file_plan", never)
     monkeypatch.setattr(commits, "_decode", never)
     for count in (limits.MAX_COMMIT + 1, 70_000):
         body = {"files": [{"path": "/a"}] * count}
