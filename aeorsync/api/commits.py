@@ -211,7 +211,7 @@ class CommitChunks:
         _check_change_count(len(request.origins))
         for file in request.files:
             try:
-                plan, kind = _file_plan(file), _stated_kind(file)
+                plan, kind = _file_plan(file), _declared_media_type(file)
             except AeorError as error:
                 error.details.setdefault("path", file.path)
                 raise
@@ -520,7 +520,7 @@ def _media_types(
     ]
 
 
-def _stated_kind(file: CommitFile) -> str | None:
+def _declared_media_type(file: CommitFile) -> str | None:
     """Return the media type as declared or by name, or None if it depends on the content."""
     stated = None if file.content_type is None else file.content_type.encode()
     return media_types.stated_type(stated, file.path.rpartition("/")[2])
