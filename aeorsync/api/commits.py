@@ -555,7 +555,7 @@ class _CommitOperation:
         outcome = origins.run(draft, self.node.accounts.public_links, self.changes, self.origins)
         covers_all = all(done.is_alone for done in outcome.puts)
         self.draft = draft if covers_all and self._is_client_at_head(draft) else None
-        self.reply = _reply(self.node, outcome, len(self.request.files))
+        self.reply = _commit_reply(self.node, outcome, len(self.request.files))
         self.response = json_response(self.reply)
         return outcome
 
@@ -597,7 +597,7 @@ class _CommitOperation:
         return self._position(made.after), tuple(from_key(row.key) for row in others)
 
 
-def _reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
+def _commit_reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
     """Return the response body. The first ``files`` puts are files, the rest symlinks."""
     lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
     deletes, folders, made, links = (_committed(node, done) for done in lists)
