@@ -600,12 +600,12 @@ class _CommitOperation:
 def _commit_reply(node: Node, outcome: Outcome, files: int) -> CommitReply:
     """Return the response body. The first ``files`` puts are files, the rest symlinks."""
     lists = (outcome.deletes, outcome.folders, outcome.puts[:files], outcome.puts[files:])
-    deletes, folders, made, links = (_committed(node, done) for done in lists)
+    deletes, folders, made, links = (_describe_changes(node, done) for done in lists)
     count = sum(map(len, lists))
     return CommitReply(committed=count, deletes=deletes, folders=folders, files=made, links=links)
 
 
-def _committed(node: Node, changes: Iterable[Done]) -> list[Committed]:
+def _describe_changes(node: Node, changes: Iterable[Done]) -> list[Committed]:
     found = []
     for done in changes:
         version = done.version
