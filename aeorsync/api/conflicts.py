@@ -78,7 +78,7 @@ from aeorsync.wire.conflicts import (
 )
 
 _FILE_AND_FOLDER = "FileDirectory"
-_WORDS = frozenset({"winner", "loser"})
+_PICK_KEYWORDS = frozenset({"winner", "loser"})
 
 _IF_MATCH = Parameter(
     "If-Match", {"type": "string"}, "Proceed only if the conflict still has this ETag.", "header"
@@ -396,7 +396,7 @@ async def dismiss(call: Call) -> Json[DismissedReply]:
 
 
 async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
-    if pick is not None and pick not in _WORDS and not VERSION_ID.match(pick):
+    if pick is not None and pick not in _PICK_KEYWORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
     echoed = pick or ("winner" if name is None else None)
     return await _decide(call, pick_decision(call, call.path, pick, name), pick=echoed)
