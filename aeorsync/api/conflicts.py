@@ -84,7 +84,7 @@ _IF_MATCH = Parameter(
     "If-Match", {"type": "string"}, "Proceed only if the conflict still has this ETag.", "header"
 )
 T = TypeVar("T")
-_Begun: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
+_SubmittedDecisions: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
 """Paths with their submitted commits, or the errors that prevented them."""
 _CHOICE = "paths"
 
@@ -456,7 +456,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
         selected, more = await _select_paths_once(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
         await steps.load_results(selected)
-        submitted: _Begun = [
+        submitted: _SubmittedDecisions = [
             (
                 path,
                 steps.commit(
@@ -473,9 +473,9 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     return json_response(SettledReply(items, more))
 
 
-async def _undo(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _Begun:
+async def _undo(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _SubmittedDecisions:
     _check_path_count(wanted)
-    submitted: _Begun = []
+    submitted: _SubmittedDecisions = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
     await steps.load_results(versions)
     for path, version_id in versions.items():
