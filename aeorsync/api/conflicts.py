@@ -86,7 +86,7 @@ _IF_MATCH = Parameter(
 T = TypeVar("T")
 _SubmittedDecisions: TypeAlias = "list[tuple[TreePath, Future[Settled] | AeorError]]"
 """Paths with their submitted commits, or the errors that prevented them."""
-_CHOICE = "paths"
+_SELECTION_STEP = "paths"
 
 routes = Routes()
 
@@ -521,8 +521,8 @@ async def _select_paths_once(call: Call, request: SettleRequest) -> tuple[list[T
     if request.prefix is None:
         return selected
     choice = IdempotentSteps(call, tuple[list[TreePath], bool])
-    await choice.load_results([_CHOICE])
-    return await bridge.await_result(choice.commit(_CHOICE, lambda _: selected))
+    await choice.load_results([_SELECTION_STEP])
+    return await bridge.await_result(choice.commit(_SELECTION_STEP, lambda _: selected))
 
 
 def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], bool]:
