@@ -99,7 +99,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)
     paging = Paging.read(Query.from_call(call), limits.MAX_PAGE)
-    return await walk_response(call, partial(_list, call.node, call.caller.access, paging))
+    return await walk_response(call, partial(_list_conflicts, call.node, call.caller.access, paging))
 
 
 @routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
@@ -109,7 +109,7 @@ async def show_conflict(call: Call) -> Json[Meta]:
     return json_response(await bridge.run(_show, call.node, call.path, call.caller.access))
 
 
-def _list(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
+def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
     found = node.repository.conflicts(paging.key)
     shown = filter(None, (visible(node, one, access) for one in found))
     page, last = paging.take_page(shown, lambda one: one.path)
