@@ -106,7 +106,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 async def show_conflict(call: Call) -> Json[Meta]:
     """Get one conflict."""
     permissions.require(call, call.path, Op.READ, no_conflict(call.path).message)
-    return json_response(await bridge.run(_show, call.node, call.path, call.caller.access))
+    return json_response(await bridge.run(_get_conflict, call.node, call.path, call.caller.access))
 
 
 def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
@@ -118,7 +118,7 @@ def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> Conflic
     )
 
 
-def _show(node: Node, path: TreePath, access: rules.Access) -> Meta:
+def _get_conflict(node: Node, path: TreePath, access: rules.Access) -> Meta:
     conflict = node.repository.conflict(path)
     shown = None if conflict is None else visible(node, conflict, access)
     if shown is None:
