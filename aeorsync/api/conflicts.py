@@ -111,7 +111,7 @@ async def show_conflict(call: Call) -> Json[Meta]:
 
 def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> ConflictsReply:
     found = node.repository.conflicts(paging.key)
-    shown = filter(None, (visible(node, one, access) for one in found))
+    shown = filter(None, (visible_conflict(node, one, access) for one in found))
     page, last = paging.take_page(shown, lambda one: one.path)
     return ConflictsReply(
         [_describe_conflict(node, one) for one in page], more=last is not None, next=last
@@ -120,13 +120,13 @@ def _list_conflicts(node: Node, access: rules.Access, paging: Paging) -> Conflic
 
 def _get_conflict(node: Node, path: TreePath, access: rules.Access) -> Meta:
     conflict = node.repository.conflict(path)
-    shown = None if conflict is None else visible(node, conflict, access)
+    shown = None if conflict is None else visible_conflict(node, conflict, access)
     if shown is None:
         raise no_conflict(path)
     return _describe_conflict(node, shown, is_whole=True)
 
 
-def visible(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | None:
+def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | None:
     """Return a conflict as the caller may see it, or None if it is hidden from the caller.
 
     A conflict between a file and a folder is hidden if everything in the folder is hidden.
@@ -539,7 +539,7 @@ def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], b
     found = (
         conflict.path
         for conflict in node.repository.conflicts()
-        if paths.is_inside(conflict.path, folder) and visible(node, conflict, access) is not None
+        if paths.is_inside(conflict.path, folder) and visible_conflict(node, conflict, access) is not None
     )
     return list(islice(found, limits.MAX_PAGE)), next(found, None) is not None
 
