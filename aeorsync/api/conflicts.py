@@ -147,7 +147,7 @@ def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Co
 def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False) -> Meta:
     path, sight = conflict.path, conflict.sight
     versions = (sight.winner, *sight.losers)
-    loser = _side(path, sight.losers[0]) if sight.losers else Side()
+    loser = _conflict_side(path, sight.losers[0]) if sight.losers else Side()
     kind = sight.conflict_type
     if kind is None or conflict.is_file_and_folder:
         kind = _FILE_AND_FOLDER
@@ -156,7 +156,7 @@ def _describe_conflict(node: Node, conflict: Conflict, *, is_whole: bool = False
         conflict_type=kind,
         auto_winner="winner",
         created_at=max(version.updated for version in versions),
-        winner=_side(path, sight.winner),
+        winner=_conflict_side(path, sight.winner),
         loser=loser,
         versions=[_describe_version(node, conflict, version) for version in versions],
         etag=etag_headers.etag(node, path, conflict.entry),
@@ -192,7 +192,7 @@ def _href(path: TreePath, version_id: str) -> str:
     return f"/files{quote(path)}?version={version_id}"
 
 
-def _side(path: TreePath, version: Version) -> Side:
+def _conflict_side(path: TreePath, version: Version) -> Side:
     if version.deleted:
         return Side(virtual_time=version.updated, node_id=version.node)
     return Side(
