@@ -384,7 +384,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
     sees=Revisions.CURRENT,
 )
-async def dismiss(call: Call) -> Json[DismissedReply]:
+async def dismiss_conflict(call: Call) -> Json[DismissedReply]:
     """Resolve a conflict by keeping the winner."""
 
     def reply(done: DecisionResult) -> DismissedReply:
