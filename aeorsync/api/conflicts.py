@@ -358,7 +358,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     if request.give_up is not None and discards:
         decision = discard_decision(call, call.path, request.give_up)
         return await _decide(call, decision, given_up=request.give_up)
-    return await _pick(call, request.pick, request.keep_both)
+    return await _resolve_with_pick(call, request.pick, request.keep_both)
 
 
 @routes.add(
@@ -373,7 +373,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
 async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     """Resolve a conflict."""
     body = await call.bytes(limits.MAX_JSON)
-    return await _pick(call, call.parse(body, ResolveRequest).pick if body.strip() else None)
+    return await _resolve_with_pick(call, call.parse(body, ResolveRequest).pick if body.strip() else None)
 
 
 @routes.add(
@@ -395,7 +395,7 @@ async def dismiss_conflict(call: Call) -> Json[DismissedReply]:
     return await _commit_decision(call, pick_decision(call, call.path), reply)
 
 
-async def _pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
+async def _resolve_with_pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
     if pick is not None and pick not in _PICK_KEYWORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
     echoed = pick or ("winner" if name is None else None)
