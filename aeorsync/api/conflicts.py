@@ -354,10 +354,10 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     if resolves + discards + (request.undo is not None) > 1:
         raise BadRequestError("specify only one action: pick a version, discard one, or undo")
     if request.undo is not None:
-        return await _decide(call, await undo_decision(call, call.path, request.undo))
+        return await _respond_with_decision(call, await undo_decision(call, call.path, request.undo))
     if request.give_up is not None and discards:
         decision = discard_decision(call, call.path, request.give_up)
-        return await _decide(call, decision, given_up=request.give_up)
+        return await _respond_with_decision(call, decision, given_up=request.give_up)
     return await _resolve_with_pick(call, request.pick, request.keep_both)
 
 
@@ -399,10 +399,10 @@ async def _resolve_with_pick(call: Call, pick: str | None, name: str | None = No
     if pick is not None and pick not in _PICK_KEYWORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
     echoed = pick or ("winner" if name is None else None)
-    return await _decide(call, pick_decision(call, call.path, pick, name), pick=echoed)
+    return await _respond_with_decision(call, pick_decision(call, call.path, pick, name), pick=echoed)
 
 
-async def _decide(call: Call, decision: Decision, **echoed: str | None) -> Json[ResolvedReply]:
+async def _respond_with_decision(call: Call, decision: Decision, **echoed: str | None) -> Json[ResolvedReply]:
     def reply(done: DecisionResult) -> ResolvedReply:
         return ResolvedReply(
             resolved=done.resolved,
