@@ -468,12 +468,12 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     else:
         if any((request.pick, request.paths, request.prefix)):
             raise BadRequestError("undo names its own paths: omit pick, paths and prefix")
-        submitted = await _undo(call, steps, request.undo)
+        submitted = await _submit_undos(call, steps, request.undo)
     items = [await _await_decision(path, future) for path, future in submitted]
     return json_response(SettledReply(items, more))
 
 
-async def _undo(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _SubmittedDecisions:
+async def _submit_undos(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _SubmittedDecisions:
     _check_path_count(wanted)
     submitted: _SubmittedDecisions = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
