@@ -460,7 +460,7 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
             (
                 path,
                 steps.commit(
-                    path, partial(_decide_one, call, path, pick_decision(call, path, *how))
+                    path, partial(_apply_decision, call, path, pick_decision(call, path, *how))
                 ),
             )
             for path in selected
@@ -484,13 +484,13 @@ async def _submit_undos(call: Call, steps: IdempotentSteps[Settled], wanted: dic
             continue
         try:
             decision = await undo_decision(call, path, version_id)
-            submitted.append((path, steps.commit(path, partial(_decide_one, call, path, decision))))
+            submitted.append((path, steps.commit(path, partial(_apply_decision, call, path, decision))))
         except AeorError as error:
             submitted.append((path, error))
     return submitted
 
 
-def _decide_one(call: Call, path: TreePath, decision: Decision, draft: Draft) -> Settled:
+def _apply_decision(call: Call, path: TreePath, decision: Decision, draft: Draft) -> Settled:
     """Apply a decision and return its result for the response."""
     done = decision(draft)
     return Settled(
