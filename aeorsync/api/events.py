@@ -63,7 +63,7 @@ from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.event_kinds import KINDS, OF_AEORDB, OF_AEORDB_BEGIN
 from aeorsync.wire.peers import Heartbeat
 
-_MARK = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
+_EVENT_ID_PATTERN = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
 """Matches an event id: a feed row and the epoch that assigned it (`Repository.epoch`)."""
 MAX_PAST = 500
 """Maximum number of past events that a client may request."""
@@ -215,7 +215,7 @@ def _require_folder(call: Call, folder: TreePath) -> None:
 
 def _parse(text: str) -> tuple[int, int] | None:
     """Parse an event id into its row and epoch. Return None if it is malformed."""
-    match = _MARK.match(text)
+    match = _EVENT_ID_PATTERN.match(text)
     return None if match is None else (int(match[1]), int(match[2], 16))
 
 
