@@ -65,7 +65,7 @@ from aeorsync.wire.peers import Heartbeat
 
 _EVENT_ID_PATTERN = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
 """Matches an event id: a feed row and the epoch that assigned it (`Repository.epoch`)."""
-MAX_PAST = 500
+MAX_PAST_EVENTS = 500
 """Maximum number of past events that a client may request."""
 _LOST = -1
 """Stands for a position that is not in the feed."""
@@ -164,7 +164,7 @@ class _Filter:
         ),
         Parameter(
             "last",
-            {"type": "integer", "minimum": 0, "maximum": MAX_PAST},
+            {"type": "integer", "minimum": 0, "maximum": MAX_PAST_EVENTS},
             "Number of past events to send first. Ignored when resuming after an event id.",
         ),
         Parameter("last_event_id", {"type": "string"}, "The same as the `Last-Event-ID` header."),
@@ -190,7 +190,7 @@ async def listen(call: Call) -> Response:
     position = (
         None if since is None else await bridge.run(event_filter.resume_position, call.node.repository, since)
     )
-    past = min(query.integer("last", 0, 0) or 0, MAX_PAST) if position is None else 0
+    past = min(query.integer("last", 0, 0) or 0, MAX_PAST_EVENTS) if position is None else 0
     return EventStream(_stream(call, event_filter, position, past), keepalive_interval(call))
 
 
