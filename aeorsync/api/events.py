@@ -67,7 +67,7 @@ _EVENT_ID_PATTERN = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
 """Matches an event id: a feed row and the epoch that assigned it (`Repository.epoch`)."""
 MAX_PAST_EVENTS = 500
 """Maximum number of past events that a client may request."""
-_LOST = -1
+_LOST_POSITION = -1
 """Stands for a position that is not in the feed."""
 _feed_readers: WeakKeyDictionary[Bus[Committed], SharedFeedReader] = WeakKeyDictionary()
 
@@ -136,12 +136,12 @@ class _Filter:
         )
 
     def resume_position(self, repository: Repository, text: str) -> int:
-        """Return the feed row of an event id, or `_LOST` if the stream cannot resume from it."""
+        """Return the feed row of an event id, or `_LOST_POSITION` if the stream cannot resume from it."""
         position = _parse(text) if self.is_unrestricted else self.positions.decrypt_row(text)
         if position is None:
-            return _LOST
+            return _LOST_POSITION
         seq, epoch = position
-        return seq if repository.has_feed_since(epoch, seq) else _LOST
+        return seq if repository.has_feed_since(epoch, seq) else _LOST_POSITION
 
     def accepts_path(self, path: TreePath) -> bool:
         """Whether the client requested events about a path and may receive them."""
@@ -227,7 +227,7 @@ async def _stream(
         watch = StreamWatcher(call, listener)
         reader = _Reader(call, event_filter, position)
         yield reader.initial_event()
-        for event in [reader.reset_event()] if position == _LOST else await reader.past_events(past):
+        for event in [reader.reset_event()] if position == _LOST_POSITION else await reader.past_events(past):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
             events = chain(await reader.read_file_events(), reader.sync_cycle_events(), reader.transient_events())
@@ -255,7 +255,7 @@ class _Reader:
         self._feed = _feed_readers[node.bus]
         self._last_cycle = node.sync_stats.number
         self._last_transient = node.transient_events.number
-        # `_LOST` stays until the reset, so a client that has only the greeting is still lost.
+        # `_LOST_POSITION` stays until the reset, so a client that has only the greeting is still lost.
         self._position = node.repository.head.seq if position is None else position
 
     def initial_event(self) -> bytes:
