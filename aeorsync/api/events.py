@@ -75,7 +75,7 @@ routes = Routes()
 
 
 @dataclass(frozen=True, slots=True)
-class _Filter:
+class _EventFilter:
     """Selects the events that a client requested and may receive."""
 
     kinds: frozenset[str] | None  # types of events; None for all
@@ -83,7 +83,7 @@ class _Filter:
     positions: FeedPositions  # encrypts event ids for the caller, and has its access
 
     @classmethod
-    def read(cls, call: Call) -> "_Filter":
+    def read(cls, call: Call) -> "_EventFilter":
         """Parse the filter of a request. Reject a filter that can never match."""
         query = Query.from_call(call)
         kinds = query.text("events")
@@ -181,7 +181,7 @@ async def listen(call: Call) -> Response:
     reserve_stream(call)
     permissions.require_login(call)
     query = Query.from_call(call)
-    event_filter = _Filter.read(call)
+    event_filter = _EventFilter.read(call)
     if event_filter.folder is not None and "*" in event_filter.folder:
         await bridge.run(_require_folder, call, event_filter.folder)
     # Some `EventSource` libraries send the last event id as a parameter, in either spelling.
@@ -220,7 +220,7 @@ def _parse(text: str) -> tuple[int, int] | None:
 
 
 async def _stream(
-    call: Call, event_filter: _Filter, position: int | None, past: int
+    call: Call, event_filter: _EventFilter, position: int | None, past: int
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
@@ -246,7 +246,7 @@ async def _stream(
 class _Reader:
     """Produces the events for one client and tracks its position in the feed."""
 
-    def __init__(self, call: Call, event_filter: _Filter, position: int | None) -> None:
+    def __init__(self, call: Call, event_filter: _EventFilter, position: int | None) -> None:
         node = self._node = call.node
         self._is_unrestricted_root = call.caller.is_root and call.caller.access.is_everything
         self._filter = event_filter
