@@ -176,7 +176,7 @@ class _EventFilter:
         ),
     ),
 )
-async def listen(call: Call) -> Response:
+async def stream_events(call: Call) -> Response:
     """Stream file changes as server-sent events."""
     reserve_stream(call)
     permissions.require_login(call)
