@@ -137,7 +137,7 @@ class _EventFilter:
 
     def resume_position(self, repository: Repository, text: str) -> int:
         """Return the feed row of an event id, or `_LOST_POSITION` if the stream cannot resume from it."""
-        position = _parse(text) if self.is_unrestricted else self.positions.decrypt_row(text)
+        position = _split_event_id(text) if self.is_unrestricted else self.positions.decrypt_row(text)
         if position is None:
             return _LOST_POSITION
         seq, epoch = position
@@ -213,7 +213,7 @@ def _require_folder(call: Call, folder: TreePath) -> None:
         )
 
 
-def _parse(text: str) -> tuple[int, int] | None:
+def _split_event_id(text: str) -> tuple[int, int] | None:
     """Parse an event id into its row and epoch. Return None if it is malformed."""
     match = _EVENT_ID_PATTERN.match(text)
     return None if match is None else (int(match[1]), int(match[2], 16))

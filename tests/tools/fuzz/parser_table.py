@@ -985,7 +985,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "event mark",
-        lambda data: cursor_or_refusal(events._parse(text(data))),
+        lambda data: cursor_or_refusal(events._split_event_id(text(data))),
         [b"12-ab"],
         ("api.events:_parse",),
     ),
