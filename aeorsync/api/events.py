@@ -191,7 +191,7 @@ async def stream_events(call: Call) -> Response:
         None if since is None else await bridge.run(event_filter.resume_position, call.node.repository, since)
     )
     past = min(query.integer("last", 0, 0) or 0, MAX_PAST_EVENTS) if position is None else 0
-    return EventStream(_stream(call, event_filter, position, past), keepalive_interval(call))
+    return EventStream(_generate_events(call, event_filter, position, past), keepalive_interval(call))
 
 
 def _validate_event_type(text: str) -> str:
@@ -219,7 +219,7 @@ def _split_event_id(text: str) -> tuple[int, int] | None:
     return None if match is None else (int(match[1]), int(match[2], 16))
 
 
-async def _stream(
+async def _generate_events(
     call: Call, event_filter: _EventFilter, position: int | None, past: int
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
