@@ -225,7 +225,7 @@ async def _generate_events(
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
-        reader = _Reader(call, event_filter, position)
+        reader = _EventProducer(call, event_filter, position)
         yield reader.initial_event()
         for event in [reader.reset_event()] if position == _LOST_POSITION else await reader.past_events(past):
             yield event
@@ -243,7 +243,7 @@ async def _generate_events(
                     yield event
 
 
-class _Reader:
+class _EventProducer:
     """Produces the events for one client and tracks its position in the feed."""
 
     def __init__(self, call: Call, event_filter: _EventFilter, position: int | None) -> None:
