@@ -50,7 +50,7 @@ from aeorsync.wire.event_kinds import MAX_LISTED
 
 PAGE_ROWS = 500
 _MAX_CACHED_PAGES = 64
-_ROWS = 4 * PAGE_ROWS
+_MAX_CACHED_ROWS = 4 * PAGE_ROWS
 """Maximum number of pages, and of rows in all pages, cached for streams at the same position. Rows
 are limited because a client that was away for long reads full pages that no other stream needs."""
 CREATED = "entries_created"
@@ -248,7 +248,7 @@ class SharedFeedReader:
     def _cache_page(self, after: int, page: Page) -> None:
         self._pages[after] = page
         self._rows += page.end - after
-        while len(self._pages) > _MAX_CACHED_PAGES or self._rows > _ROWS:
+        while len(self._pages) > _MAX_CACHED_PAGES or self._rows > _MAX_CACHED_ROWS:
             oldest = next(iter(self._pages))
             self._rows -= self._pages.pop(oldest).end - oldest
 
