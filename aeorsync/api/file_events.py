@@ -56,7 +56,7 @@ are limited because a client that was away for long reads full pages that no oth
 CREATED = "entries_created"
 DELETED = "entries_deleted"
 CONFLICT = "conflicts_created"
-MAX_BACK = 10 * PAGE_ROWS
+MAX_PAST_ROWS = 10 * PAGE_ROWS
 """Number of rows at the end of the feed that are searched for past events."""
 MAX_INSIDE = 1000
 """Maximum number of paths in a folder that are searched for one visible to the client."""
@@ -281,7 +281,7 @@ def read_past(
     """
     seen: set[bytes] = set()
     with repository.view() as view:
-        for stop in range(last, max(0, last - MAX_BACK), -PAGE_ROWS):
+        for stop in range(last, max(0, last - MAX_PAST_ROWS), -PAGE_ROWS):
             after = max(0, stop - PAGE_ROWS)
             for row in reversed(repository.changes(after, stop - after)):
                 if row.key in seen or not accepts_row(row):
