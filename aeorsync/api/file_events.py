@@ -58,7 +58,7 @@ DELETED = "entries_deleted"
 CONFLICT = "conflicts_created"
 MAX_PAST_ROWS = 10 * PAGE_ROWS
 """Number of rows at the end of the feed that are searched for past events."""
-MAX_INSIDE = 1000
+MAX_PATHS_SEARCHED = 1000
 """Maximum number of paths in a folder that are searched for one visible to the client."""
 _encode = msgspec.json.Encoder().encode
 _SNAPSHOTS = to_key(SNAPSHOTS)
@@ -330,7 +330,7 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
     winner = visible.winner
     inside: tuple[TreePath, ...] = ()
     if winner.kind != Kind.DIRECTORY and not visible.losers:
-        inside = tuple(from_key(key) for key, _ in islice(view.walk(path), MAX_INSIDE))
+        inside = tuple(from_key(key) for key, _ in islice(view.walk(path), MAX_PATHS_SEARCHED))
     is_conflict = bool(visible.losers or inside)
     return _RowItem(row.seq, CREATED, _describe(path, winner), is_conflict, inside)
 
