@@ -64,7 +64,7 @@ _encode = msgspec.json.Encoder().encode
 _SNAPSHOTS = to_key(SNAPSHOTS)
 
 
-class EntryTold(msgspec.Struct, frozen=True, omit_defaults=True):
+class EventEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """One entry in an event. Only the path is always present.
 
     Attributes:
@@ -99,7 +99,7 @@ class Entries(msgspec.Struct, frozen=True, omit_defaults=True):
             at that position already has them. Absent if there are already later changes.
     """
 
-    entries: tuple[EntryTold, ...]
+    entries: tuple[EventEntry, ...]
     root_hash: str = ""
 
 
@@ -166,7 +166,7 @@ class FileEvent:
     # the change.
     now_ms: int
     # The paths it is about; empty for an event about snapshots and forks.
-    entries: tuple[EntryTold, ...] = ()
+    entries: tuple[EventEntry, ...] = ()
     versions: tuple[VersionTold, ...] = ()  # the snapshots and forks it is about
     # For files in conflict with a folder of the same path: paths in that folder.
     inside: Mapping[TreePath, tuple[TreePath, ...]] = field(default_factory=dict)
@@ -208,7 +208,7 @@ class FileEvent:
         return encode_envelope(self.kind, event_id, self.now_ms, payload) if selected else None
 
 
-def _without_hidden_target(entry: EntryTold, is_wanted: Callable[[TreePath], bool]) -> EntryTold:
+def _without_hidden_target(entry: EventEntry, is_wanted: Callable[[TreePath], bool]) -> EventEntry:
     if entry.moved_to is msgspec.UNSET or is_wanted(entry.moved_to):
         return entry
     return msgspec.structs.replace(entry, moved_to=msgspec.UNSET)
@@ -301,7 +301,7 @@ class _RowItem:
 
     seq: int
     kind: str
-    entry: EntryTold | None
+    entry: EventEntry | None
     is_conflict: bool = False
     inside: tuple[TreePath, ...] = ()
     version: VersionTold | None = None
@@ -322,7 +322,7 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
             return None
         move = moved_to(view, path)
         target = msgspec.UNSET if move is None else move.target
-        return _RowItem(row.seq, DELETED, EntryTold(path, _kind_name(row.was), moved_to=target))
+        return _RowItem(row.seq, DELETED, EventEntry(path, _kind_name(row.was), moved_to=target))
     entry = view.entry(row.key)
     visible = None if entry is None else repository.shown(path, visible_versions(entry))
     if visible is None or not visible.is_live:
@@ -335,8 +335,8 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
     return _RowItem(row.seq, CREATED, _describe(path, winner), is_conflict, inside)
 
 
-def _describe(path: TreePath, version: Version) -> EntryTold:
-    return EntryTold(
+def _describe(path: TreePath, version: Version) -> EventEntry:
+    return EventEntry(
         path=path,
         entry_type=_kind_name(version.kind),
         content_type=version.media_type or None,
@@ -371,7 +371,7 @@ def _group_into_events(
         entries = tuple(item.entry for item in items if item.entry is not None)
         versions = tuple(item.version for item in items if item.version is not None)
         conflicts = tuple(
-            EntryTold(item.entry.path) for item in items if item.entry and item.is_conflict
+            EventEntry(item.entry.path) for item in items if item.entry and item.is_conflict
         )
         if conflicts:
             inside = {item.entry.path: item.inside for item in items if item.entry and item.inside}

@@ -15,7 +15,7 @@ from starlette.types import Message, Send
 
 from aeorsync.api import events, file_events
 from aeorsync.api.app import App
-from aeorsync.api.file_events import EntryTold, FileEvent, Page
+from aeorsync.api.file_events import EventEntry, FileEvent, Page
 from aeorsync.api.operations import stats
 from aeorsync.api.web import sse, startup_gate
 from aeorsync.api.web.startup_gate import StartupGate
@@ -440,7 +440,7 @@ async def test_stream_ends_when_its_token_expires_even_while_busy(
     write(there, "/a")
     head, epoch = there.repository.head, there.repository.epoch
     if meanwhile == "a feed that outgrows it":
-        again = [FileEvent(head.seq, epoch, CREATED, 1, (EntryTold(parse("/a")),))]
+        again = [FileEvent(head.seq, epoch, CREATED, 1, (EventEntry(parse("/a")),))]
         monkeypatch.setattr(file_events, "read_page", lambda _, after, __: Page(again, after))
     monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.05)
     noise = asyncio.create_task(make_noise())

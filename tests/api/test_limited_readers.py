@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api.file_events import CONFLICT, EntryTold, FileEvent
+from aeorsync.api.file_events import CONFLICT, EventEntry, FileEvent
 from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
@@ -150,6 +150,6 @@ async def test_stream_ends_as_soon_as_its_key_is_revoked_expires_or_changes_rule
 def test_conflict_event_is_omitted_for_a_folder_of_only_hidden_files() -> None:
     # Such a folder has no entry of its own, like the folders that AeorDB nodes create.
     inside = {"/a": ("/a/secret",), "/b": ("/b/secret", "/b/known")}
-    news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EntryTold, ("/a", "/b", "/c"))), inside=inside)
+    news = FileEvent(1, 1, CONFLICT, 0, tuple(map(EventEntry, ("/a", "/b", "/c"))), inside=inside)
     told = news.encode_filtered(lambda _: True, lambda path: "secret" not in path, "1", "")
     assert [entry["path"] for entry in json.loads(told)["payload"]["entries"]] == ["/b", "/c"]

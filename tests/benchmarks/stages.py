@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from aeorsync.api.file_events import Entries, EntryTold, encode_envelope
+from aeorsync.api.file_events import Entries, EventEntry, encode_envelope
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse
@@ -109,7 +109,7 @@ class Stages:
         came = [StoredChunk(one.id, one.codec, one.size, one.stored) for one in arrived]
         self._take("verify", lambda: [*map(unpack, came)])
         self._store(bodies)
-        told = [EntryTold(parse(f"/d/f{at}"), "file", size=9, hash="0" * 64) for at in range(100)]
+        told = [EventEntry(parse(f"/d/f{at}"), "file", size=9, hash="0" * 64) for at in range(100)]
         turns = max(1, len(bodies) // 100)
 
         def tell() -> None:
