@@ -90,7 +90,7 @@ class EventEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_to: TreePath | msgspec.UnsetType = msgspec.UNSET
 
 
-class Entries(msgspec.Struct, frozen=True, omit_defaults=True):
+class EntriesPayload(msgspec.Struct, frozen=True, omit_defaults=True):
     """The payload of an event about paths.
 
     Attributes:
@@ -176,7 +176,7 @@ class FileEvent:
     def serialized(self) -> bytes:
         """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
-        payload = Versions(self.versions) if self.versions else Entries(self.entries, root)
+        payload = Versions(self.versions) if self.versions else EntriesPayload(self.entries, root)
         data = encode_envelope(self.kind, self.event_id, self.now_ms, payload)
         return format_event(self.kind, data, self.event_id)
 
@@ -204,7 +204,7 @@ class FileEvent:
             if is_wanted(entry.path)
             and (entry.path not in self.inside or any(map(may_know, self.inside[entry.path])))
         )
-        payload = Entries(selected, root_hash)
+        payload = EntriesPayload(selected, root_hash)
         return encode_envelope(self.kind, event_id, self.now_ms, payload) if selected else None
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from aeorsync.api.file_events import Entries, EventEntry, encode_envelope
+from aeorsync.api.file_events import EntriesPayload, EventEntry, encode_envelope
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse
@@ -114,7 +114,7 @@ class Stages:
 
         def tell() -> None:
             for _ in range(turns):
-                encode_envelope("entries_created", "1-1", 0, Entries(tuple(told)))
+                encode_envelope("entries_created", "1-1", 0, EntriesPayload(tuple(told)))
 
         if self._per == "file":
             self._take("event", tell)
