@@ -103,7 +103,7 @@ class EntriesPayload(msgspec.Struct, frozen=True, omit_defaults=True):
     root_hash: str = ""
 
 
-class VersionTold(msgspec.Struct, frozen=True, omit_defaults=True):
+class EventVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     """One snapshot or fork in an event.
 
     Attributes:
@@ -124,7 +124,7 @@ class VersionTold(msgspec.Struct, frozen=True, omit_defaults=True):
 class Versions(msgspec.Struct, frozen=True):
     """The payload of an event about snapshots or forks."""
 
-    versions: tuple[VersionTold, ...]
+    versions: tuple[EventVersion, ...]
 
 
 class Envelope(msgspec.Struct, frozen=True):
@@ -167,7 +167,7 @@ class FileEvent:
     now_ms: int
     # The paths it is about; empty for an event about snapshots and forks.
     entries: tuple[EventEntry, ...] = ()
-    versions: tuple[VersionTold, ...] = ()  # the snapshots and forks it is about
+    versions: tuple[EventVersion, ...] = ()  # the snapshots and forks it is about
     # For files in conflict with a folder of the same path: paths in that folder.
     inside: Mapping[TreePath, tuple[TreePath, ...]] = field(default_factory=dict)
     head: Head | None = None  # the head after these changes; None if there are later ones
@@ -304,7 +304,7 @@ class _RowItem:
     entry: EventEntry | None
     is_conflict: bool = False
     inside: tuple[TreePath, ...] = ()
-    version: VersionTold | None = None
+    version: EventVersion | None = None
 
 
 def _row_items(view: View, repository: Repository, row: Change) -> Iterator[_RowItem]:
@@ -388,7 +388,7 @@ def _kind_name(kind: int) -> str:
 # Snapshots and forks
 
 
-def version_events(view: View, read: ReadContent, row: Change) -> list[tuple[str, VersionTold]]:
+def version_events(view: View, read: ReadContent, row: Change) -> list[tuple[str, EventVersion]]:
     """Return the events for a row of the feed, each as its type and its snapshot or fork."""
     if not is_record_key(row.key) or bool(row.was) == bool(row.now):
         return []
@@ -401,12 +401,12 @@ def version_events(view: View, read: ReadContent, row: Change) -> list[tuple[str
     if one is None:
         return []
     word = "snapshot" if is_snapshot else "fork"
-    item = VersionTold(one.name, word, one.root, one.id, one.created_at)
+    item = EventVersion(one.name, word, one.root, one.id, one.created_at)
     if not visible.is_live:
         is_promoted = isinstance(one, Fork) and one.is_promoted
         return [("versions_promoted" if is_promoted else "versions_deleted", item)]
     events = [("versions_created", item)]
     if isinstance(one, Snapshot) and one.restored is not None:
         name, root = one.restored
-        events.append(("versions_restored", VersionTold(name, word, root)))
+        events.append(("versions_restored", EventVersion(name, word, root)))
     return events
