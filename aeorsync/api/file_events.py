@@ -121,7 +121,7 @@ class EventVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     created_at: int | msgspec.UnsetType = msgspec.UNSET
 
 
-class Versions(msgspec.Struct, frozen=True):
+class VersionsPayload(msgspec.Struct, frozen=True):
     """The payload of an event about snapshots or forks."""
 
     versions: tuple[EventVersion, ...]
@@ -176,7 +176,7 @@ class FileEvent:
     def serialized(self) -> bytes:
         """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
-        payload = Versions(self.versions) if self.versions else EntriesPayload(self.entries, root)
+        payload = VersionsPayload(self.versions) if self.versions else EntriesPayload(self.entries, root)
         data = encode_envelope(self.kind, self.event_id, self.now_ms, payload)
         return format_event(self.kind, data, self.event_id)
 
