@@ -127,7 +127,7 @@ class VersionsPayload(msgspec.Struct, frozen=True):
     versions: tuple[EventVersion, ...]
 
 
-class Envelope(msgspec.Struct, frozen=True):
+class EventEnvelope(msgspec.Struct, frozen=True):
     """The data of an event.
 
     Attributes:
@@ -152,7 +152,7 @@ def format_event_id(seq: int, epoch: int) -> str:
 
 def encode_envelope(kind: str, event_id: str, now_ms: int, payload: object) -> bytes:
     """Return the data of an event, on one line."""
-    return _encode(Envelope(event_id, kind, now_ms, "system", payload))
+    return _encode(EventEnvelope(event_id, kind, now_ms, "system", payload))
 
 
 @dataclass(frozen=True)
