@@ -218,7 +218,7 @@ def _without_hidden_target(entry: EventEntry, is_wanted: Callable[[TreePath], bo
 
 
 @dataclass(frozen=True, slots=True)
-class Page:
+class EventPage:
     """The events for some rows of the feed."""
 
     events: list[FileEvent]
@@ -232,10 +232,10 @@ class SharedFeedReader:
         self._repository = repository
         self._wall = wall
         self._lock = asyncio.Lock()
-        self._pages: dict[int, Page] = {}
+        self._pages: dict[int, EventPage] = {}
         self._rows = 0
 
-    async def page(self, after: int) -> Page | None:
+    async def page(self, after: int) -> EventPage | None:
         """Return the page after a row; None if the feed does not reach back to it."""
         async with self._lock:
             page = self._pages.get(after)
@@ -245,7 +245,7 @@ class SharedFeedReader:
                     self._cache_page(after, page)
         return page
 
-    def _cache_page(self, after: int, page: Page) -> None:
+    def _cache_page(self, after: int, page: EventPage) -> None:
         self._pages[after] = page
         self._rows += page.end - after
         while len(self._pages) > _MAX_CACHED_PAGES or self._rows > _MAX_CACHED_ROWS:
@@ -253,7 +253,7 @@ class SharedFeedReader:
             self._rows -= self._pages.pop(oldest).end - oldest
 
 
-def read_page(repository: Repository, after: int, now_ms: int) -> Page | None:
+def read_page(repository: Repository, after: int, now_ms: int) -> EventPage | None:
     """Read at most `PAGE_ROWS` rows after a row; None when there is a gap. Blocking."""
     with repository.view() as view:
         head = view.head
@@ -265,7 +265,7 @@ def read_page(repository: Repository, after: int, now_ms: int) -> Page | None:
     end = rows[-1].seq if rows else after
     if events and end == head.seq:
         events[-1] = replace(events[-1], head=head)
-    return Page(events, end)
+    return EventPage(events, end)
 
 
 def read_past(

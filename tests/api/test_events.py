@@ -15,7 +15,7 @@ from starlette.types import Message, Send
 
 from aeorsync.api import events, file_events
 from aeorsync.api.app import App
-from aeorsync.api.file_events import EventEntry, FileEvent, Page
+from aeorsync.api.file_events import EventEntry, FileEvent, EventPage
 from aeorsync.api.operations import stats
 from aeorsync.api.web import sse, startup_gate
 from aeorsync.api.web.startup_gate import StartupGate
@@ -389,7 +389,7 @@ async def test_streams_share_one_feed_read_and_one_stats_computation(there: Serv
 
 @pytest.mark.parametrize(("rows", "held"), [(file_events.PAGE_ROWS, 4), (1, 64)])
 async def test_shared_page_cache_is_bounded(rows: int, held: int) -> None:
-    read = patch.object(file_events, "read_page", lambda _, after, __: Page([], after + rows))
+    read = patch.object(file_events, "read_page", lambda _, after, __: EventPage([], after + rows))
     with closing(memory_repository()) as repository, read:
         teller = file_events.SharedFeedReader(repository, FakeClock())
         for after in range(70):
@@ -441,7 +441,7 @@ async def test_stream_ends_when_its_token_expires_even_while_busy(
     head, epoch = there.repository.head, there.repository.epoch
     if meanwhile == "a feed that outgrows it":
         again = [FileEvent(head.seq, epoch, CREATED, 1, (EventEntry(parse("/a")),))]
-        monkeypatch.setattr(file_events, "read_page", lambda _, after, __: Page(again, after))
+        monkeypatch.setattr(file_events, "read_page", lambda _, after, __: EventPage(again, after))
     monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", 0.05)
     noise = asyncio.create_task(make_noise())
     async with there.listen(
