@@ -34,7 +34,7 @@ from aeorsync.api.file_events import (
     SharedFeedReader,
     encode_envelope,
     format_event_id,
-    read_past,
+    read_past_events,
 )
 from aeorsync.api.operations.stats import recent_stats
 from aeorsync.api.request import permissions
@@ -278,7 +278,7 @@ class _EventProducer:
         event_filter, repository = self._filter, self._node.repository
 
         def read() -> list[bytes]:
-            found = read_past(
+            found = read_past_events(
                 repository, self._position, event_filter.accepts_row, event_filter.filter_event
             )
             with closing(found):

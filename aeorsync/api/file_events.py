@@ -268,7 +268,7 @@ def read_page(repository: Repository, after: int, now_ms: int) -> EventPage | No
     return EventPage(events, end)
 
 
-def read_past(
+def read_past_events(
     repository: Repository,
     last: int,
     accepts_row: Callable[[Change], bool],
