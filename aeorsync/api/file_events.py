@@ -332,10 +332,10 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
     if winner.kind != Kind.DIRECTORY and not visible.losers:
         inside = tuple(from_key(key) for key, _ in islice(view.walk(path), MAX_PATHS_SEARCHED))
     is_conflict = bool(visible.losers or inside)
-    return _RowItem(row.seq, CREATED, _describe(path, winner), is_conflict, inside)
+    return _RowItem(row.seq, CREATED, _event_entry(path, winner), is_conflict, inside)
 
 
-def _describe(path: TreePath, version: Version) -> EventEntry:
+def _event_entry(path: TreePath, version: Version) -> EventEntry:
     return EventEntry(
         path=path,
         entry_type=_kind_name(version.kind),
