@@ -29,7 +29,7 @@ from aeorsync.api.web.sse import KEEPALIVE_COMMENT
 from aeorsync.errors import UnavailableError
 from aeorsync.wire.headers import CONSISTENCY, FROM_HEADER, READ, REPEAT_HEADER
 
-_LINKED: Final = (
+_LEADER_ONLY_HANDLERS: Final = (
     commits.get_commit_response,
     metrics.show_health,
     metrics.show_history,
@@ -44,7 +44,7 @@ _ANYWHERE: Final = {
         *(health, metrics, sessions),
     )
     for endpoint in module.routes
-    if endpoint.handler not in _LINKED
+    if endpoint.handler not in _LEADER_ONLY_HANDLERS
 }
 """Endpoints that need only the store, so that any process can handle them."""
 _TOGETHER: Final = {
