@@ -35,8 +35,8 @@ _LEADER_ONLY_HANDLERS: Final = (
     metrics.show_history,
     sessions.sign_in,  # sign-in links are held by one process
 )
-"""Handlers in the modules of `_ANYWHERE` that need more than the store."""
-_ANYWHERE: Final = {
+"""Handlers in the modules of `_ANY_PROCESS_ENDPOINTS` that need more than the store."""
+_ANY_PROCESS_ENDPOINTS: Final = {
     id(endpoint)
     for module in (
         *(keys, logins, users, blobs, commits),
@@ -103,7 +103,7 @@ def forward_for_repair(node: Node, scope: Scope) -> Response | None:
 
 
 def _needs_leader(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
-    if id(endpoint) not in _ANYWHERE or node.member.guarantees.is_configured():
+    if id(endpoint) not in _ANY_PROCESS_ENDPOINTS or node.member.guarantees.is_configured():
         return True
     if any(name in _TOGETHER for name, _ in scope["headers"]):
         return True
