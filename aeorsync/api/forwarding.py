@@ -47,7 +47,7 @@ _ANY_PROCESS_ENDPOINTS: Final = {
     if endpoint.handler not in _LEADER_ONLY_HANDLERS
 }
 """Endpoints that need only the store, so that any process can handle them."""
-_TOGETHER: Final = {
+_LEADER_ONLY_HEADERS: Final = {
     name.lower().encode() for name in (FROM_HEADER, CONSISTENCY, READ, REPEAT_HEADER)
 }
 """Headers that require peer connections: those from nodes, and consistency headers."""
@@ -105,7 +105,7 @@ def forward_for_repair(node: Node, scope: Scope) -> Response | None:
 def _needs_leader(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
     if id(endpoint) not in _ANY_PROCESS_ENDPOINTS or node.member.guarantees.is_configured():
         return True
-    if any(name in _TOGETHER for name, _ in scope["headers"]):
+    if any(name in _LEADER_ONLY_HEADERS for name, _ in scope["headers"]):
         return True
     query = scope["query_string"]
     return b"consistency=" in query and Query(query).text("consistency") is not None
