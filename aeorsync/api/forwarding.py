@@ -51,7 +51,7 @@ _LEADER_ONLY_HEADERS: Final = {
     name.lower().encode() for name in (FROM_HEADER, CONSISTENCY, READ, REPEAT_HEADER)
 }
 """Headers that require peer connections: those from nodes, and consistency headers."""
-_ORIGIN: Final = b"x-aeorsync-forwarded"
+_FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"
 """The header with the client's scheme and address, and their signature."""
 _ID: Final = b"x-request-id"
 _EVENTS: Final = "text/event-stream"
@@ -157,17 +157,17 @@ async def _empty_stream() -> AsyncIterator[bytes]:
 def _forwarded_headers(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
     """Yield the headers of the request to the leader."""
     for field in scope["headers"]:
-        if field[0] not in {_ORIGIN, _ID}:
+        if field[0] not in {_FORWARDED_HEADER, _ID}:
             yield field
     host, _ = scope.get("client") or ("", 0)
     yield _ID, scope["request_id"]
-    yield _ORIGIN, _sign_origin(node, scope["scheme"], host)
+    yield _FORWARDED_HEADER, _sign_origin(node, scope["scheme"], host)
 
 
 def _learn_origin(node: Node, scope: Scope) -> None:
     """Record the original client of a forwarded request as if it had connected directly."""
     for name, value in scope["headers"]:
-        if name == _ORIGIN:
+        if name == _FORWARDED_HEADER:
             scheme, _, rest = value.decode("latin-1").partition(" ")
             host, _, _ = rest.rpartition(" ")
             if compare_digest(value, _sign_origin(node, scheme, host)):
