@@ -53,7 +53,7 @@ _LEADER_ONLY_HEADERS: Final = {
 """Headers that require peer connections: those from nodes, and consistency headers."""
 _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"
 """The header with the client's scheme and address, and their signature."""
-_ID: Final = b"x-request-id"
+_REQUEST_ID_HEADER: Final = b"x-request-id"
 _EVENTS: Final = "text/event-stream"
 _SILENCE_S: Final = 2.0
 _CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
@@ -157,10 +157,10 @@ async def _empty_stream() -> AsyncIterator[bytes]:
 def _forwarded_headers(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
     """Yield the headers of the request to the leader."""
     for field in scope["headers"]:
-        if field[0] not in {_FORWARDED_HEADER, _ID}:
+        if field[0] not in {_FORWARDED_HEADER, _REQUEST_ID_HEADER}:
             yield field
     host, _ = scope.get("client") or ("", 0)
-    yield _ID, scope["request_id"]
+    yield _REQUEST_ID_HEADER, scope["request_id"]
     yield _FORWARDED_HEADER, _sign_origin(node, scope["scheme"], host)
 
 
