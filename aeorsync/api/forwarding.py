@@ -54,7 +54,7 @@ _LEADER_ONLY_HEADERS: Final = {
 _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"
 """The header with the client's scheme and address, and their signature."""
 _REQUEST_ID_HEADER: Final = b"x-request-id"
-_EVENTS: Final = "text/event-stream"
+_EVENT_STREAM_TYPE: Final = "text/event-stream"
 _SILENCE_S: Final = 2.0
 _CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
 
@@ -73,7 +73,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
         address = await _leader_address(node, endpoint, scope)
     except UnavailableError:
         if endpoint.is_for_pages:
-            return StreamingResponse(_empty_stream(), media_type=_EVENTS)
+            return StreamingResponse(_empty_stream(), media_type=_EVENT_STREAM_TYPE)
         raise
     if address is None:
         return None
@@ -136,7 +136,7 @@ class ForwardedResponse(Response):
                     raise
                 status, headers, pieces = (
                     200,
-                    [(b"content-type", _EVENTS.encode())],
+                    [(b"content-type", _EVENT_STREAM_TYPE.encode())],
                     _empty_stream(),
                 )
             # A streaming response also ends when the client disconnects.
