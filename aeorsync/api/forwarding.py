@@ -55,7 +55,7 @@ _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"
 """The header with the client's scheme and address, and their signature."""
 _REQUEST_ID_HEADER: Final = b"x-request-id"
 _EVENT_STREAM_TYPE: Final = "text/event-stream"
-_SILENCE_S: Final = 2.0
+_EMPTY_STREAM_S: Final = 2.0
 _CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
 
 
@@ -151,7 +151,7 @@ async def _empty_stream() -> AsyncIterator[bytes]:
     An `EventSource` reconnects when a stream ends, but never after an error response.
     """
     yield KEEPALIVE_COMMENT
-    await asyncio.sleep(_SILENCE_S)
+    await asyncio.sleep(_EMPTY_STREAM_S)
 
 
 def _forwarded_headers(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]]:
