@@ -56,7 +56,7 @@ _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"
 _REQUEST_ID_HEADER: Final = b"x-request-id"
 _EVENT_STREAM_TYPE: Final = "text/event-stream"
 _EMPTY_STREAM_S: Final = 2.0
-_CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
+_SIGNATURE_CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
 
 
 async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Response | None:
@@ -177,5 +177,5 @@ def _learn_origin(node: Node, scope: Scope) -> None:
 
 def _sign_origin(node: Node, scheme: str, host: str) -> bytes:
     origin = f"{scheme} {host}".encode()
-    key = blake3(node.seal_secret, derive_key_context=_CONTEXT).digest()
+    key = blake3(node.seal_secret, derive_key_context=_SIGNATURE_CONTEXT).digest()
     return origin + b" " + blake3(origin, key=key).hexdigest().encode()
