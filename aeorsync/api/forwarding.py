@@ -68,7 +68,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
     Raises:
         UnavailableError: The store is not responding, or the leader is changing.
     """
-    _learn_origin(node, scope)
+    _restore_original_client(node, scope)
     try:
         address = await _leader_address(node, endpoint, scope)
     except UnavailableError:
@@ -164,7 +164,7 @@ def _forwarded_headers(node: Node, scope: Scope) -> Iterator[tuple[bytes, bytes]
     yield _FORWARDED_HEADER, _sign_origin(node, scope["scheme"], host)
 
 
-def _learn_origin(node: Node, scope: Scope) -> None:
+def _restore_original_client(node: Node, scope: Scope) -> None:
     """Record the original client of a forwarded request as if it had connected directly."""
     for name, value in scope["headers"]:
         if name == _FORWARDED_HEADER:
