@@ -20,7 +20,7 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.conflicts import Kept
 
 T = TypeVar("T")
-_BATCH = 200
+_BATCH_SIZE = 200
 
 
 def with_discarded_versions(
@@ -90,7 +90,7 @@ async def fetch_missing_contents(
 def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
     """Yield the contents that are incomplete on this node. Pin the others for a day."""
     rest = iter(contents)
-    while batch := list(islice(rest, _BATCH)):
+    while batch := list(islice(rest, _BATCH_SIZE)):
         if node.repository.touch(batch)[0]:
             yield from (content for content in batch if node.repository.lacking([content])[0])
 
