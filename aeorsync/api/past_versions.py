@@ -44,11 +44,11 @@ def retained_versions(draft: Draft, path: TreePath, replaced: Iterable[Version])
     return [
         describe_past_version(path, PastVersion(one, draft.now_ms, "given up"))
         for one in replaced
-        if _is_kept(draft, to_key(path), one)
+        if _is_retained(draft, to_key(path), one)
     ]
 
 
-def _is_kept(draft: Draft, key: bytes, version: Version) -> bool:
+def _is_retained(draft: Draft, key: bytes, version: Version) -> bool:
     record_keys = past.replaced_version_key(key, version), discarded_version_key(key, version.id)
     return any(record_key is not None and draft.entry(record_key) is not None for record_key in record_keys)
 
