@@ -33,7 +33,7 @@ from starlette.responses import Response
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.frames import (
-    CHUNK_FRAME,
+    MAX_CHUNK_FRAME,
     ChunkReceiver,
     chunk_mismatch_error,
     framed_response,
@@ -227,7 +227,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         async with ChunkReceiver(call, memory, flushes=flushes) as receiver:
             is_first = True
-            async for frames in read_frames(call, memory, CHUNK_FRAME):
+            async for frames in read_frames(call, memory, MAX_CHUNK_FRAME):
                 if is_first and frames[0].kind is not Kind.HEADER:
                     raise BadRequestError("the chunks have no header")
                 await receiver.add_frames(frames[1:] if is_first else frames)

@@ -34,7 +34,7 @@ ENCODING_PARAMETER = Parameter(
     "uncompressed chunks.",
     "header",
 )
-CHUNK_FRAME: Final = MAX_CHUNK + KIB
+MAX_CHUNK_FRAME: Final = MAX_CHUNK + KIB
 _GROUP: Final = 2 * MIB
 """Minimum number of bytes stored at a time. The last group may be smaller."""
 _NAME_COST: Final = 128
