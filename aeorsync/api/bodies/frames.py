@@ -35,7 +35,7 @@ ENCODING_PARAMETER = Parameter(
     "header",
 )
 MAX_CHUNK_FRAME: Final = MAX_CHUNK + KIB
-_GROUP: Final = 2 * MIB
+_MIN_GROUP_BYTES: Final = 2 * MIB
 """Minimum number of bytes stored at a time. The last group may be smaller."""
 _NAME_COST: Final = 128
 """Memory charged per chunk for remembering its id until the request ends, in bytes."""
@@ -113,7 +113,7 @@ class ChunkReceiver:
                 self._buffered.append(StoredChunk(*parse_chunk(payload)))
             elif kind is not Kind.END:
                 raise BadRequestError("a frame does not belong among chunks")
-        if self._size >= _GROUP:
+        if self._size >= _MIN_GROUP_BYTES:
             await self._store()
 
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
@@ -122,7 +122,7 @@ class ChunkReceiver:
         self._memory.reserve(size + _NAME_COST * len(chunks))
         self._size += size
         self._buffered += chunks
-        if self._size >= _GROUP:
+        if self._size >= _MIN_GROUP_BYTES:
             await self._store()
 
     async def __aenter__(self) -> Self:
