@@ -37,7 +37,7 @@ ENCODING_PARAMETER = Parameter(
 MAX_CHUNK_FRAME: Final = MAX_CHUNK + KIB
 _MIN_GROUP_BYTES: Final = 2 * MIB
 """Minimum number of bytes stored at a time. The last group may be smaller."""
-_NAME_COST: Final = 128
+_CHUNK_ID_COST: Final = 128
 """Memory charged per chunk for remembering its id until the request ends, in bytes."""
 
 StoredCallback = Callable[[Sequence[StoredChunk], Taken], None]
@@ -106,7 +106,7 @@ class ChunkReceiver:
     async def add_frames(self, frames: Sequence[Frame]) -> None:
         """Buffer CHUNK and END frames, and store the chunks once there are enough."""
         size = sum(FRAME_COST + len(frame.payload) for frame in frames)
-        self._memory.reserve(size + _NAME_COST * len(frames))
+        self._memory.reserve(size + _CHUNK_ID_COST * len(frames))
         self._size += size
         for kind, payload in frames:
             if kind is Kind.CHUNK:
@@ -119,7 +119,7 @@ class ChunkReceiver:
     async def add(self, chunks: Sequence[StoredChunk]) -> None:
         """Like `add_frames`, for chunks that did not arrive in frames."""
         size = sum(len(chunk.data) for chunk in chunks)
-        self._memory.reserve(size + _NAME_COST * len(chunks))
+        self._memory.reserve(size + _CHUNK_ID_COST * len(chunks))
         self._size += size
         self._buffered += chunks
         if self._size >= _MIN_GROUP_BYTES:
