@@ -49,14 +49,14 @@ def wants_frames(request: Request) -> bool:
     return FRAMES_TYPE in request.headers.get("accept", "")
 
 
-def wanted_encoding(request: Request) -> Encoding:
+def requested_encoding(request: Request) -> Encoding:
     """Return the compression that the client requests."""
     return accepted(request.headers.get("accept-encoding"))
 
 
 async def framed_response(request: Request, frames: bytes | AsyncIterator[bytes]) -> Response:
     """Return a response that carries the frames, with the requested compression."""
-    is_gzip = wanted_encoding(request) is Encoding.GZIP
+    is_gzip = requested_encoding(request) is Encoding.GZIP
     headers = _GZIP if is_gzip else None
     if isinstance(frames, bytes):
         body = await bridge.run(_compress, frames) if is_gzip else frames

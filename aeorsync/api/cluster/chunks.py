@@ -24,7 +24,7 @@ from starlette.responses import Response, StreamingResponse
 from aeorsync.api.bodies.frames import (
     ENCODING_PARAMETER,
     framed_response,
-    wanted_encoding,
+    requested_encoding,
     wants_frames,
 )
 from aeorsync.api.bodies.sending import Batch, FileResponse
@@ -281,7 +281,7 @@ def _plain(repository: Repository, chunk: StoredChunk) -> bytes | memoryview | N
 
 def _select_reader(request: Request, repository: Repository, bases: Bases) -> _Read:
     """Return the function that reads chunks in the requested form."""
-    if wanted_encoding(request) is not Encoding.ZSTD:
+    if requested_encoding(request) is not Encoding.ZSTD:
         return _plain_batch  # checks them, too
     if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN}:
         return _checked_batch

@@ -24,7 +24,7 @@ from aeorsync import __version__
 from aeorsync.api.bodies.frames import (
     ENCODING_PARAMETER,
     framed_response,
-    wanted_encoding,
+    requested_encoding,
     wants_frames,
 )
 from aeorsync.api.bodies.sending import with_async_recovery, with_recovery
@@ -241,7 +241,7 @@ def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> D
     is_peer = call.caller.is_peer
     is_whole = reader_filter.wanted.is_everything and reader_filter.given.is_everything
     knows = request.knowledge and is_peer and is_whole
-    takes_stored = is_peer and wanted_encoding(call.request) is Encoding.ZSTD
+    takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
         held=_client_root_hashes(request),
         knows=knows,
