@@ -26,7 +26,7 @@ UNKNOWN = "application/octet-stream"
 HEAD_SIZE = 4096
 """Bytes at the start of a file that decide whether it is text."""
 
-_UNSPECIFIC = {"", UNKNOWN, "application/x-www-form-urlencoded"}
+_GENERIC_TYPES = {"", UNKNOWN, "application/x-www-form-urlencoded"}
 _STRING = re.compile(r"text/plain *; *charset=\"?utf-8\"?\Z", re.IGNORECASE)
 _TEXT = re.compile(r"text/|application/(?:json|javascript|xml)\Z|.*\+(?:json|xml)\Z")
 _COMPRESSED = {
@@ -88,7 +88,7 @@ def stated_type(declared: bytes | None, name: str) -> str | None:
     text = "" if declared is None else declared.decode("latin-1").strip()
     stem, _, extension = name.rpartition(".")
     named = _TYPES.get(extension.lower()) if stem else None
-    if text.partition(";")[0].strip().lower() in _UNSPECIFIC:
+    if text.partition(";")[0].strip().lower() in _GENERIC_TYPES:
         return named
     if named is not None and _STRING.match(text) and _TEXT.match(named):
         return f"{named};charset=UTF-8" if named.startswith("text/") else named
