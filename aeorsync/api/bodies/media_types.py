@@ -27,7 +27,7 @@ HEAD_SIZE = 4096
 """Bytes at the start of a file that decide whether it is text."""
 
 _GENERIC_TYPES = {"", UNKNOWN, "application/x-www-form-urlencoded"}
-_STRING = re.compile(r"text/plain *; *charset=\"?utf-8\"?\Z", re.IGNORECASE)
+_UTF8_PLAIN_TEXT = re.compile(r"text/plain *; *charset=\"?utf-8\"?\Z", re.IGNORECASE)
 _TEXT = re.compile(r"text/|application/(?:json|javascript|xml)\Z|.*\+(?:json|xml)\Z")
 _COMPRESSED = {
     "br": "application/x-brotli",
@@ -90,7 +90,7 @@ def stated_type(declared: bytes | None, name: str) -> str | None:
     named = _TYPES.get(extension.lower()) if stem else None
     if text.partition(";")[0].strip().lower() in _GENERIC_TYPES:
         return named
-    if named is not None and _STRING.match(text) and _TEXT.match(named):
+    if named is not None and _UTF8_PLAIN_TEXT.match(text) and _TEXT.match(named):
         return f"{named};charset=UTF-8" if named.startswith("text/") else named
     if not _HEADER_SAFE.match(text):
         raise BadRequestError(f"Content-Type must be ASCII of at most {MAX_CONTENT_TYPE}")
