@@ -28,7 +28,7 @@ HEAD_SIZE = 4096
 
 _GENERIC_TYPES = {"", UNKNOWN, "application/x-www-form-urlencoded"}
 _UTF8_PLAIN_TEXT = re.compile(r"text/plain *; *charset=\"?utf-8\"?\Z", re.IGNORECASE)
-_TEXT = re.compile(r"text/|application/(?:json|javascript|xml)\Z|.*\+(?:json|xml)\Z")
+_TEXTUAL_TYPE = re.compile(r"text/|application/(?:json|javascript|xml)\Z|.*\+(?:json|xml)\Z")
 _COMPRESSED = {
     "br": "application/x-brotli",
     "bz2": "application/x-bzip2",
@@ -90,7 +90,7 @@ def stated_type(declared: bytes | None, name: str) -> str | None:
     named = _TYPES.get(extension.lower()) if stem else None
     if text.partition(";")[0].strip().lower() in _GENERIC_TYPES:
         return named
-    if named is not None and _UTF8_PLAIN_TEXT.match(text) and _TEXT.match(named):
+    if named is not None and _UTF8_PLAIN_TEXT.match(text) and _TEXTUAL_TYPE.match(named):
         return f"{named};charset=UTF-8" if named.startswith("text/") else named
     if not _HEADER_SAFE.match(text):
         raise BadRequestError(f"Content-Type must be ASCII of at most {MAX_CONTENT_TYPE}")
@@ -113,7 +113,7 @@ def for_page(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes
     kind = dict(fields)[b"content-type"].decode()
     if kind.startswith(_MARKDOWN):
         kind = "text/plain" + kind.removeprefix(_MARKDOWN)
-    if _TEXT.match(kind.lower()) and "charset" not in kind.lower() and _is_text(data):
+    if _TEXTUAL_TYPE.match(kind.lower()) and "charset" not in kind.lower() and _is_text(data):
         kind += "; charset=utf-8"
     return [(name, kind.encode() if name == b"content-type" else text) for name, text in fields]
 
