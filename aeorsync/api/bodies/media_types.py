@@ -29,7 +29,7 @@ HEAD_SIZE = 4096
 _GENERIC_TYPES = {"", UNKNOWN, "application/x-www-form-urlencoded"}
 _UTF8_PLAIN_TEXT = re.compile(r"text/plain *; *charset=\"?utf-8\"?\Z", re.IGNORECASE)
 _TEXTUAL_TYPE = re.compile(r"text/|application/(?:json|javascript|xml)\Z|.*\+(?:json|xml)\Z")
-_COMPRESSED = {
+_COMPRESSED_TYPES = {
     "br": "application/x-brotli",
     "bz2": "application/x-bzip2",
     "gz": "application/gzip",
@@ -62,7 +62,7 @@ _OF_OFFICES = {
 }
 _TYPES = {
     **{extension[1:]: kind for extension, kind in mimetypes.MimeTypes().types_map[True].items()},
-    **_COMPRESSED,
+    **_COMPRESSED_TYPES,
     **_OF_PAGES,
     **_OF_OFFICES,
     **dict.fromkeys(("md", "markdown"), _MARKDOWN),
