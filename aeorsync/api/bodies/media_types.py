@@ -39,7 +39,7 @@ _COMPRESSED_TYPES = {
     "zst": "application/zstd",
 }
 # Types that web pages use, and that the table of some versions of Python lacks.
-_OF_PAGES = {
+_WEB_TYPES = {
     "flac": "audio/flac",
     "m4a": "audio/mp4",
     "ogg": "audio/ogg",
@@ -63,7 +63,7 @@ _OF_OFFICES = {
 _TYPES = {
     **{extension[1:]: kind for extension, kind in mimetypes.MimeTypes().types_map[True].items()},
     **_COMPRESSED_TYPES,
-    **_OF_PAGES,
+    **_WEB_TYPES,
     **_OF_OFFICES,
     **dict.fromkeys(("md", "markdown"), _MARKDOWN),
 }
