@@ -52,7 +52,7 @@ _WEB_TYPES = {
 _MARKDOWN = "text/markdown"
 _OPEN_XML = "application/vnd.openxmlformats-officedocument"
 _OPEN_DOCUMENT = "application/vnd.oasis.opendocument"
-_OF_OFFICES = {
+_OFFICE_TYPES = {
     "docx": f"{_OPEN_XML}.wordprocessingml.document",
     "odp": f"{_OPEN_DOCUMENT}.presentation",
     "ods": f"{_OPEN_DOCUMENT}.spreadsheet",
@@ -64,7 +64,7 @@ _TYPES = {
     **{extension[1:]: kind for extension, kind in mimetypes.MimeTypes().types_map[True].items()},
     **_COMPRESSED_TYPES,
     **_WEB_TYPES,
-    **_OF_OFFICES,
+    **_OFFICE_TYPES,
     **dict.fromkeys(("md", "markdown"), _MARKDOWN),
 }
 _HEADER_SAFE = re.compile(r"[ -~]{1,255}\Z")
