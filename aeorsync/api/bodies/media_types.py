@@ -60,7 +60,7 @@ _OFFICE_TYPES = {
     "pptx": f"{_OPEN_XML}.presentationml.presentation",
     "xlsx": f"{_OPEN_XML}.spreadsheetml.sheet",
 }
-_TYPES = {
+_TYPES_BY_EXTENSION = {
     **{extension[1:]: kind for extension, kind in mimetypes.MimeTypes().types_map[True].items()},
     **_COMPRESSED_TYPES,
     **_WEB_TYPES,
@@ -87,7 +87,7 @@ def stated_type(declared: bytes | None, name: str) -> str | None:
     """Return the media type as declared or by file extension, or None if neither gives one."""
     text = "" if declared is None else declared.decode("latin-1").strip()
     stem, _, extension = name.rpartition(".")
-    named = _TYPES.get(extension.lower()) if stem else None
+    named = _TYPES_BY_EXTENSION.get(extension.lower()) if stem else None
     if text.partition(";")[0].strip().lower() in _GENERIC_TYPES:
         return named
     if named is not None and _UTF8_PLAIN_TEXT.match(text) and _TEXTUAL_TYPE.match(named):
