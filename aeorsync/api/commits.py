@@ -232,7 +232,7 @@ class CommitChunks:
             if name in self.single_chunk_files:
                 self.hashes[name] = content_hash(plain)
             if name in self.first_chunks:
-                self.detected_types[name] = media_types.type_of_bytes(plain)
+                self.detected_types[name] = media_types.sniff_type(plain)
 
 
 async def _read_framed_commit(
@@ -512,8 +512,8 @@ def _media_types(
     detected, unseen = dict(chunks.detected_types), sorted(chunks.first_chunks.difference(chunks.detected_types))
     for at in range(0, len(unseen), _SNIFF_BATCH_SIZE):
         for name, data in read_plain_chunks(repository, unseen[at : at + _SNIFF_BATCH_SIZE]).items():
-            detected[name] = media_types.type_of_bytes(data)
-    nothing = media_types.type_of_bytes(b"")
+            detected[name] = media_types.sniff_type(data)
+    nothing = media_types.sniff_type(b"")
     return [
         kind or (detected.get(plan.chunks[0], media_types.UNKNOWN) if plan.chunks else nothing)
         for plan, kind in zip(plans, chunks.declared_types, strict=True)

@@ -75,10 +75,10 @@ def content_type(declared: bytes | None, name: str, head: bytes) -> str:
 
     ``head`` is the start of the file: at least `HEAD_SIZE` bytes, or all of it.
     """
-    return stated_type(declared, name) or type_of_bytes(head)
+    return stated_type(declared, name) or sniff_type(head)
 
 
-def type_of_bytes(data: bytes | memoryview) -> str:
+def sniff_type(data: bytes | memoryview) -> str:
     """Detect the media type from the first `HEAD_SIZE` bytes of a file."""
     return "text/plain" if _is_text(bytes(data[:HEAD_SIZE])) else UNKNOWN
 
