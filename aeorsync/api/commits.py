@@ -523,7 +523,7 @@ def _media_types(
 def _declared_media_type(file: CommitFile) -> str | None:
     """Return the media type as declared or by name, or None if it depends on the content."""
     stated = None if file.content_type is None else file.content_type.encode()
-    return media_types.stated_type(stated, file.path.rpartition("/")[2])
+    return media_types.declared_type(stated, file.path.rpartition("/")[2])
 
 
 # Applying the changes and building the response

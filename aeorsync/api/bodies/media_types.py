@@ -75,7 +75,7 @@ def content_type(declared: bytes | None, name: str, head: bytes) -> str:
 
     ``head`` is the start of the file: at least `HEAD_SIZE` bytes, or all of it.
     """
-    return stated_type(declared, name) or sniff_type(head)
+    return declared_type(declared, name) or sniff_type(head)
 
 
 def sniff_type(data: bytes | memoryview) -> str:
@@ -83,7 +83,7 @@ def sniff_type(data: bytes | memoryview) -> str:
     return "text/plain" if _is_text(bytes(data[:HEAD_SIZE])) else UNKNOWN
 
 
-def stated_type(declared: bytes | None, name: str) -> str | None:
+def declared_type(declared: bytes | None, name: str) -> str | None:
     """Return the media type as declared or by file extension, or None if neither gives one."""
     text = "" if declared is None else declared.decode("latin-1").strip()
     stem, _, extension = name.rpartition(".")
