@@ -97,7 +97,7 @@ def declared_type(declared: bytes | None, name: str) -> str | None:
     return text
 
 
-def printable(stored_type: str) -> bytes:
+def to_header_value(stored_type: str) -> bytes:
     """Return the Content-Type value for a stored type, which may be invalid if from a peer."""
     return (stored_type if _HEADER_SAFE.match(stored_type) else UNKNOWN).encode("ascii")
 

@@ -439,7 +439,7 @@ def _file_fields(found: ResolvedEntry, version: Version) -> Fields:
             else []
         ),
         (b"accept-ranges", b"bytes"),
-        (b"content-type", media_types.printable(version.media_type)),
+        (b"content-type", media_types.to_header_value(version.media_type)),
         (b"x-aeorsync-content-hash", version.content.hash.hex().encode()),
         (b"x-aeorsync-mtime", print_mtime(version.mtime).encode()),
         (b"x-aeorsync-mode", b"%o" % version.mode),

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.bodies.media_types import HEAD_SIZE, UNKNOWN, content_type, printable
+from aeorsync.api.bodies.media_types import HEAD_SIZE, UNKNOWN, content_type, to_header_value
 from aeorsync.errors import BadRequestError
 
 STRING = b"text/plain;charset=UTF-8"
@@ -53,7 +53,7 @@ def test_first_bytes_distinguish_text_from_binary_without_type_or_extension() ->
 @example("text/x\n")
 @given(st.text(max_size=300))
 def test_stored_media_type_is_a_valid_header_and_none_splits_a_header(text: str) -> None:
-    assert not set(printable(text)) & set(b"\r\n")
+    assert not set(to_header_value(text)) & set(b"\r\n")
     with suppress(BadRequestError):
         kept = content_type(text.encode(), "a", b"")
-        assert printable(kept) == kept.encode("ascii")
+        assert to_header_value(kept) == kept.encode("ascii")
