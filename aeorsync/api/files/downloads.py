@@ -406,7 +406,7 @@ def _file_response(
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.read_batch()
     if part is None and b"text/html" in request.headers.get(b"accept", b""):
-        fields = media_types.for_page(fields, first)
+        fields = media_types.headers_for_browser(fields, first)
     is_all = len(first) == stop - start
     return FileResponse(206 if part else 200, fields, first, None if is_all else pieces, node)
 
