@@ -38,7 +38,7 @@ from aeorsync.runtime.socket_writer import EXTENSION, ByteSink, SocketWriterProv
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.limits import MIB
 
-BATCH = MIB
+BATCH_BYTES = MIB
 """Minimum number of bytes read and sent at a time."""
 SMALL_BATCH = MIB // 8
 """Minimum number of bytes read and sent at a time when memory is low."""
@@ -82,7 +82,7 @@ class ResumableReader:
 
     is_light = False
 
-    def __init__(self, read: Read, start: int, batch: int = BATCH) -> None:
+    def __init__(self, read: Read, start: int, batch: int = BATCH_BYTES) -> None:
         """Begin at the offset ``start``; a batch has at least ``batch`` bytes."""
         self._read = read
         self._batch = batch
@@ -225,7 +225,7 @@ class GeneratedBody:
         self._loop = asyncio.get_running_loop()
 
     def read(self, content: Content, start: int = 0, stop: int | None = None) -> Iterator[bytes]:
-        """Yield the bytes of a file, in pieces of about `BATCH`. Blocking.
+        """Yield the bytes of a file, in pieces of about `BATCH_BYTES`. Blocking.
 
         Raises:
             LostChunkError: A chunk is damaged or missing, and no peer could supply it.
@@ -265,7 +265,7 @@ async def stream_in_threads(
     generator: Generator[bytes, None, None],
     run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = bridge.run,
 ) -> AsyncGenerator[bytes, None]:
-    """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH`."""
+    """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH_BYTES`."""
     try:
         while batch := await run(partial(gather, generator)):
             yield batch
@@ -274,13 +274,13 @@ async def stream_in_threads(
 
 
 def gather(generator: Iterator[bytes]) -> bytes:
-    """Return the next pieces of a generator, about `BATCH` bytes; none at its end. Blocking."""
+    """Return the next pieces of a generator, about `BATCH_BYTES` bytes; none at its end. Blocking."""
     pieces: list[bytes] = []
     size = 0
     for piece in generator:
         pieces.append(piece)
         size += len(piece)
-        if size >= BATCH:
+        if size >= BATCH_BYTES:
             break
     return b"".join(pieces)
 

@@ -13,7 +13,7 @@ from starlette.responses import Response
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.sending import (
-    BATCH,
+    BATCH_BYTES,
     COPIES,
     SMALL_BATCH,
     FileResponse,
@@ -401,7 +401,7 @@ def _file_response(
     if part is not None:
         fields.append((b"content-range", print_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
-    batch = SMALL_BATCH if request.share.is_memory_low else BATCH
+    batch = SMALL_BATCH if request.share.is_memory_low else BATCH_BYTES
     request.share.reserve(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.read_batch()

@@ -91,7 +91,7 @@ def test_missing_path_is_not_found(still: Browser, path: str) -> None:
 
 
 def test_one_range_of_bytes_is_served(call: Browser) -> None:
-    size = 2 * sending.BATCH + 9
+    size = 2 * sending.BATCH_BYTES + 9
     data = (bytes(range(251)) * (size // 250))[:size]
     put(call, "/a", data)
     for asked, start, stop in (
