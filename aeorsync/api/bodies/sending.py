@@ -40,7 +40,7 @@ from aeorsync.wire.limits import MIB
 
 BATCH_BYTES = MIB
 """Minimum number of bytes read and sent at a time."""
-SMALL_BATCH = MIB // 8
+SMALL_BATCH_BYTES = MIB // 8
 """Minimum number of bytes read and sent at a time when memory is low."""
 COPIES = 6
 """Batches in memory at a time: chunks being read and joined, one being sent, one in the socket."""

@@ -15,7 +15,7 @@ from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.sending import (
     BATCH_BYTES,
     COPIES,
-    SMALL_BATCH,
+    SMALL_BATCH_BYTES,
     FileResponse,
     ResumableReader,
     with_recovery,
@@ -401,7 +401,7 @@ def _file_response(
     if part is not None:
         fields.append((b"content-range", print_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
-    batch = SMALL_BATCH if request.share.is_memory_low else BATCH_BYTES
+    batch = SMALL_BATCH_BYTES if request.share.is_memory_low else BATCH_BYTES
     request.share.reserve(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.read_batch()
