@@ -42,7 +42,7 @@ BATCH_BYTES = MIB
 """Minimum number of bytes read and sent at a time."""
 SMALL_BATCH_BYTES = MIB // 8
 """Minimum number of bytes read and sent at a time when memory is low."""
-COPIES = 6
+BATCHES_IN_MEMORY = 6
 """Batches in memory at a time: chunks being read and joined, one being sent, one in the socket."""
 
 Read = Callable[[int], Iterator[bytes | memoryview]]

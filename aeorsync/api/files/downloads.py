@@ -14,7 +14,7 @@ from starlette.responses import Response
 from aeorsync.api.bodies import media_types
 from aeorsync.api.bodies.sending import (
     BATCH_BYTES,
-    COPIES,
+    BATCHES_IN_MEMORY,
     SMALL_BATCH_BYTES,
     FileResponse,
     ResumableReader,
@@ -402,7 +402,7 @@ def _file_response(
         fields.append((b"content-range", print_range(start, stop, size).encode()))
     content, tree = version.content, node.tree
     batch = SMALL_BATCH_BYTES if request.share.is_memory_low else BATCH_BYTES
-    request.share.reserve(min(stop - start, COPIES * (batch + limits.MAX_CHUNK)))
+    request.share.reserve(min(stop - start, BATCHES_IN_MEMORY * (batch + limits.MAX_CHUNK)))
     pieces = ResumableReader(lambda at: tree.read(content, at, stop), start, batch)
     first = pieces.read_batch()
     if part is None and b"text/html" in request.headers.get(b"accept", b""):
