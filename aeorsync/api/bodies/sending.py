@@ -45,7 +45,7 @@ SMALL_BATCH_BYTES = MIB // 8
 BATCHES_IN_MEMORY = 6
 """Batches in memory at a time: chunks being read and joined, one being sent, one in the socket."""
 
-Read = Callable[[int], Iterator[bytes | memoryview]]
+ReadFromOffset = Callable[[int], Iterator[bytes | memoryview]]
 """Yields the bytes of a file from an offset on."""
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -82,7 +82,7 @@ class ResumableReader:
 
     is_light = False
 
-    def __init__(self, read: Read, start: int, batch: int = BATCH_BYTES) -> None:
+    def __init__(self, read: ReadFromOffset, start: int, batch: int = BATCH_BYTES) -> None:
         """Begin at the offset ``start``; a batch has at least ``batch`` bytes."""
         self._read = read
         self._batch = batch
