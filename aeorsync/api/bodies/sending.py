@@ -51,7 +51,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _FETCH_TIMEOUT_S: Final = 120
-_BORROWS: Final = 5
+_MAX_BORROW_ATTEMPTS: Final = 5
 """Maximum number of times that the same chunks are borrowed from peers when memory is low."""
 
 
@@ -316,5 +316,5 @@ def _is_futile(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
 
     If a chunk that was stored locally is lost again, the disk is corrupting it.
     """
-    max_attempts = _BORROWS if node.repository.placement.is_limited else 1
+    max_attempts = _MAX_BORROW_ATTEMPTS if node.repository.placement.is_limited else 1
     return min(tried[name] for name in lost.chunks) >= max_attempts
