@@ -58,7 +58,7 @@ _MAX_BORROW_ATTEMPTS: Final = 5
 # Bodies of known length
 
 
-class Source(Protocol):
+class BodySource(Protocol):
     """Writes a response body incrementally."""
 
     is_ended: bool
@@ -97,7 +97,7 @@ class ResumableReader:
         return batch.rest
 
     def write_to(self, sink: ByteSink) -> None:
-        """See `Source`."""
+        """See `BodySource`."""
         start = self._offset
         if self._rest is None:
             self._rest = self._read(start)
@@ -116,7 +116,7 @@ class ResumableReader:
             self.is_ended = True
 
     def new_batch(self) -> "Batch":
-        """See `Source`."""
+        """See `BodySource`."""
         return Batch(self._batch)
 
 
@@ -152,7 +152,7 @@ class FileResponse(Response):
         status: int,
         headers: list[tuple[bytes, bytes]],
         first: bytes = b"",
-        pieces: Source | None = None,
+        pieces: BodySource | None = None,
         node: Node | None = None,
     ) -> None:
         self.status_code = status
@@ -185,7 +185,7 @@ class FileResponse(Response):
     async def _send_all(
         self,
         node: Node,
-        pieces: Source,
+        pieces: BodySource,
         disconnect: "asyncio.Task[None]",
         send: Send,
         socket_writers: SocketWriterProvider,
