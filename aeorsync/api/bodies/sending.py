@@ -73,7 +73,7 @@ class BodySource(Protocol):
             CorruptError: The rest cannot be read.
         """
 
-    def new_batch(self) -> "Batch":
+    def new_batch(self) -> "BatchSink":
         """Return an empty sink that is full after one batch."""
 
 
@@ -115,12 +115,12 @@ class ResumableReader:
         else:
             self.is_ended = True
 
-    def new_batch(self) -> "Batch":
+    def new_batch(self) -> "BatchSink":
         """See `BodySource`."""
-        return Batch(self._batch)
+        return BatchSink(self._batch)
 
 
-class Batch:
+class BatchSink:
     """A `ByteSink` that joins pieces into one batch."""
 
     def __init__(self, min_size: int) -> None:

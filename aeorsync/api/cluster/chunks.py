@@ -27,7 +27,7 @@ from aeorsync.api.bodies.frames import (
     requested_encoding,
     wants_frames,
 )
-from aeorsync.api.bodies.sending import Batch, FileResponse
+from aeorsync.api.bodies.sending import BatchSink, FileResponse
 from aeorsync.api.cluster.diff import PROJECTED_MAX, projected_json_size
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
@@ -442,9 +442,9 @@ class StoredFrames:
             else:
                 wants_more = self._read_next(sink)
 
-    def new_batch(self) -> Batch:
+    def new_batch(self) -> BatchSink:
         """See `Source`."""
-        return Batch(_BATCH)
+        return BatchSink(_BATCH)
 
     def _send_next(self, sink: SocketWriter) -> bool:
         name = self._names[self._at]
