@@ -177,7 +177,7 @@ class FileResponse(Response):
         # After a disconnect, `send` drops the bytes without an error, so we listen for that.
         disconnect = asyncio.create_task(_wait_for_disconnect(receive))
         try:
-            socket_writers = scope.get("extensions", {}).get(EXTENSION, _no_outlets)
+            socket_writers = scope.get("extensions", {}).get(EXTENSION, _no_socket_writer)
             await self._send_all(self._node, self._pieces, disconnect, send, socket_writers)
         finally:
             disconnect.cancel()
@@ -204,7 +204,7 @@ class FileResponse(Response):
 
 
 @asynccontextmanager
-async def _no_outlets(*, is_light: bool = False) -> AsyncIterator[None]:
+async def _no_socket_writer(*, is_light: bool = False) -> AsyncIterator[None]:
     del is_light
     yield None
 
