@@ -217,7 +217,7 @@ async def _wait_for_disconnect(receive: Receive) -> None:
 # Generated bodies
 
 
-class GeneratedBody:
+class BlockingFileReader:
     """Reads files for blocking generators. Must be created on the node's event loop."""
 
     def __init__(self, node: Node) -> None:

@@ -18,7 +18,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads, with_async_recovery
+from aeorsync.api.bodies.sending import BlockingFileReader, stream_in_threads, with_async_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, MemoryReservation
@@ -258,7 +258,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     plan = await with_async_recovery(
         node, partial(call.run_queued if is_long else bridge.run, planning)
     )
-    reader = GeneratedBody(node)
+    reader = BlockingFileReader(node)
     pieces = (
         _stream_paths_response(node, reader, plan)
         if request.items is None
@@ -429,7 +429,7 @@ def _json_pointer_value(
 
 
 def _stream_paths_response(
-    node: Node, reader: GeneratedBody, plan: _Plan
+    node: Node, reader: BlockingFileReader, plan: _Plan
 ) -> Generator[bytes, None, None]:
     """Yield the response to ``paths``: an object with one field per path."""
     before = b"{"
@@ -456,7 +456,7 @@ def _stream_paths_response(
 
 
 def _stream_items_response(
-    node: Node, reader: GeneratedBody, plan: _Plan
+    node: Node, reader: BlockingFileReader, plan: _Plan
 ) -> Generator[bytes, None, None]:
     """Yield the response to ``items``: an object with a list."""
     yield b'{"items":['
@@ -503,7 +503,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
 
 
 def _with_content(
-    reader: GeneratedBody, planned: _PlannedItem, metadata: bytes
+    reader: BlockingFileReader, planned: _PlannedItem, metadata: bytes
 ) -> Generator[bytes, None, None]:
     """Yield an encoded object, with ``content`` and ``lossy`` added as its last fields."""
     yield metadata[:-1] + b',"content":"'
@@ -515,7 +515,7 @@ def _with_content(
     yield b'","lossy":' + _encode(is_lossy) + b"}"
 
 
-def _read_item_bytes(reader: GeneratedBody, planned: _PlannedItem) -> Iterator[bytes]:
+def _read_item_bytes(reader: BlockingFileReader, planned: _PlannedItem) -> Iterator[bytes]:
     content, span = planned.version.content, planned.item.range
     if span.mode == "json_pointer":
         document = b"".join(reader.read(content))

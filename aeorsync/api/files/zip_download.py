@@ -34,7 +34,7 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, stream_in_threads
+from aeorsync.api.bodies.sending import BlockingFileReader, stream_in_threads
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN
 from aeorsync.api.request.parameters import Query
@@ -225,7 +225,7 @@ async def archive(call: Call, texts: Sequence[str], shared: TreePath | None = No
     chosen = await bridge.run(_distinct, texts)
     call.memory.reserve(_STREAM_COST)
     members = await bridge.run(_plan, call, chosen, shared)
-    made = _zip(members, GeneratedBody(call.node))
+    made = _zip(members, BlockingFileReader(call.node))
     fields = {
         "Content-Disposition": print_attachment(f"{_archive_name(chosen)}.zip"),
         "X-Content-Type-Options": "nosniff",
@@ -287,7 +287,7 @@ class _OutputBuffer:
         """Do nothing; `zipfile` leaves it open."""
 
 
-def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None, None]:
+def _zip(members: list[_Member], reader: BlockingFileReader) -> Generator[bytes, None, None]:
     unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:
@@ -303,7 +303,7 @@ def _zip(members: list[_Member], reader: GeneratedBody) -> Generator[bytes, None
     yield unsent.take()
 
 
-def _member(member: _Member, reader: GeneratedBody) -> tuple[ZipInfo, Iterable[bytes]]:
+def _member(member: _Member, reader: BlockingFileReader) -> tuple[ZipInfo, Iterable[bytes]]:
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else visible_versions(decode_entry(member.data)).winner
     time = _zip_timestamp(0 if version is None else version.mtime)

@@ -18,7 +18,7 @@ from msgspec import UNSET, UnsetType
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import GeneratedBody, gather, stream_in_threads
+from aeorsync.api.bodies.sending import BlockingFileReader, gather, stream_in_threads
 from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
@@ -153,7 +153,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
         now_ms=node.wall.now_ms(),
         snapshot=snapshot,
         base=base,
-        borrow=GeneratedBody(node).fetch_chunks,
+        borrow=BlockingFileReader(node).fetch_chunks,
     )
     if node.repository.placement.is_limited:
         await bridge.run(_require_holders, node)
