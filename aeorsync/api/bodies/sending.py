@@ -267,13 +267,13 @@ async def stream_in_threads(
 ) -> AsyncGenerator[bytes, None]:
     """Run a blocking generator in threads, and yield its bytes in pieces of about `BATCH_BYTES`."""
     try:
-        while batch := await run(partial(gather, generator)):
+        while batch := await run(partial(next_batch, generator)):
             yield batch
     finally:
         await bridge.run_shielded(generator.close)
 
 
-def gather(generator: Iterator[bytes]) -> bytes:
+def next_batch(generator: Iterator[bytes]) -> bytes:
     """Return the next pieces of a generator, about `BATCH_BYTES` bytes; none at its end. Blocking."""
     pieces: list[bytes] = []
     size = 0

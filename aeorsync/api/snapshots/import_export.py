@@ -18,7 +18,7 @@ from msgspec import UNSET, UnsetType
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import BlockingFileReader, gather, stream_in_threads
+from aeorsync.api.bodies.sending import BlockingFileReader, next_batch, stream_in_threads
 from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query
@@ -159,7 +159,7 @@ async def _send(call: Call, word: str, *, snapshot: str | None, base: str | None
         await bridge.run(_require_holders, node)
     # Generating the first pieces raises all client errors, and most other errors, before the
     # response starts.
-    first = await bridge.run(gather, made)
+    first = await bridge.run(next_batch, made)
     fields = {"Content-Disposition": f'attachment; filename="{word}.aeorsync"'}
     return StreamingResponse(
         stream_in_threads(_prepend(first, made)),
