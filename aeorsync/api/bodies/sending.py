@@ -237,7 +237,7 @@ class BlockingFileReader:
             try:
                 batch = pieces.read_batch()
             except LostChunkError as error:
-                if _is_futile(self._node, tried, error) or not self._fetch_lost(error):
+                if _is_refetch_futile(self._node, tried, error) or not self._fetch_lost(error):
                     raise
                 tried.update(error.chunks)
                 continue
@@ -305,13 +305,13 @@ async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T
             return await read()
         except LostChunkError as error:
             fetch = node.member.source.fetch_chunks
-            if _is_futile(node, tried, error) or not await fetch(error.chunks, error.ahead):
+            if _is_refetch_futile(node, tried, error) or not await fetch(error.chunks, error.ahead):
                 text = f"{error.message}, and no peer that can be reached could give it"
                 raise LostChunkError(text, error.chunks) from error
             tried.update(error.chunks)
 
 
-def _is_futile(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
+def _is_refetch_futile(node: Node, tried: Counter[bytes], lost: LostChunkError) -> bool:
     """Return whether fetching the chunks again would be futile.
 
     If a chunk that was stored locally is lost again, the disk is corrupting it.
