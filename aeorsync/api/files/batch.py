@@ -31,7 +31,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
 
-_Prepared: TypeAlias = Callable[[Draft], list[Kept]] | AeorError
+_PreparedChange: TypeAlias = Callable[[Draft], list[Kept]] | AeorError
 _CONCURRENCY: Final = 4
 """Number of changes that are prepared concurrently, each in a thread."""
 
@@ -132,9 +132,9 @@ def _validate_batch(requested: list[BatchChange]) -> None:
             raise BadRequestError(f"{text}; nothing was changed")
 
 
-async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _Prepared]:
+async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _PreparedChange]:
     """Return the operation, or the error, for each change by label."""
-    prepared: dict[str, _Prepared] = {}
+    prepared: dict[str, _PreparedChange] = {}
     rest = iter(requested.items())
 
     async def work() -> None:
@@ -149,7 +149,7 @@ async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _
 
 
 def _submit_change(
-    steps: IdempotentSteps[list[Kept]], label: str, prepared: _Prepared | None
+    steps: IdempotentSteps[list[Kept]], label: str, prepared: _PreparedChange | None
 ) -> "Future[list[Kept]] | AeorError":
     """Submit a change to the writer thread. None means an earlier attempt committed it."""
     if prepared is None:
