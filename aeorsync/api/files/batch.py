@@ -95,7 +95,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     parameters=(changes.CONFIRMED_FIELD, IDEMPOTENCY_KEY),
     sees=Revisions.CURRENT,
 )
-async def batch(call: Call) -> Json[BatchResults]:
+async def apply_batch(call: Call) -> Json[BatchResults]:
     """Delete, move and restore multiple paths. Each change succeeds or fails independently."""
     requested = {str(at): one for at, one in enumerate((await call.body(BatchRequest)).changes)}
     _validate_batch(list(requested.values()))
