@@ -110,11 +110,11 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
         submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _result(one) for one in submitted])
 
-    await in_groups(call, {label: _extent(one) for label, one in requested.items()}, commit_group)
+    await in_groups(call, {label: _change_extent(one) for label, one in requested.items()}, commit_group)
     return json_response(BatchResults(results))
 
 
-def _extent(change: BatchChange) -> Extent:
+def _change_extent(change: BatchChange) -> Extent:
     if change.op == "restore":
         return Extent(target=change.path)
     return Extent(change.path, change.to)
