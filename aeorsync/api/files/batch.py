@@ -104,7 +104,7 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
     results: list[BatchResult] = []
 
     async def commit_group(call: Call, labels: list[str]) -> None:
-        prepared = await _prepare(
+        prepared = await _prepare_changes(
             call, {at: requested[at] for at in labels if at not in steps.results}
         )
         submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
@@ -132,7 +132,7 @@ def _validate_batch(requested: list[BatchChange]) -> None:
             raise BadRequestError(f"{text}; nothing was changed")
 
 
-async def _prepare(call: Call, requested: dict[str, BatchChange]) -> dict[str, _PreparedChange]:
+async def _prepare_changes(call: Call, requested: dict[str, BatchChange]) -> dict[str, _PreparedChange]:
     """Return the operation, or the error, for each change by label."""
     prepared: dict[str, _PreparedChange] = {}
     rest = iter(requested.items())
