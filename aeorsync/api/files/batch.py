@@ -140,7 +140,7 @@ async def _prepare_changes(call: Call, requested: dict[str, BatchChange]) -> dic
     async def work() -> None:
         for label, change in rest:
             try:
-                prepared[label] = await _operation(call, change)
+                prepared[label] = await _prepare_operation(call, change)
             except AeorError as error:
                 prepared[label] = error
 
@@ -157,7 +157,7 @@ def _submit_change(
     return prepared if isinstance(prepared, AeorError) else steps.commit(label, prepared)
 
 
-async def _operation(call: Call, change: BatchChange) -> Callable[[Draft], list[Kept]]:
+async def _prepare_operation(call: Call, change: BatchChange) -> Callable[[Draft], list[Kept]]:
     path, is_folder = paths.parse(change.path), change.path.endswith("/")
     if change.op == "delete":
         deleting = await changes.prepare_delete(
