@@ -108,7 +108,7 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
             call, {at: requested[at] for at in labels if at not in steps.results}
         )
         submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
-        results.extend([await _result(one) for one in submitted])
+        results.extend([await _await_batch_result(one) for one in submitted])
 
     await in_groups(call, {label: _change_extent(one) for label, one in requested.items()}, commit_group)
     return json_response(BatchResults(results))
@@ -177,7 +177,7 @@ async def _prepare_operation(call: Call, change: BatchChange) -> Callable[[Draft
     return run_without_result
 
 
-async def _result(submitted: "Future[list[Kept]] | AeorError") -> BatchResult:
+async def _await_batch_result(submitted: "Future[list[Kept]] | AeorError") -> BatchResult:
     result = await result_or_error(submitted)
     if isinstance(result, AeorError):
         return BatchResult(result.status, result.message, result.code)
