@@ -21,7 +21,7 @@ def test_only_the_copy_of_a_large_folder_waits_for_a_concurrency_slot(call: Brow
     fill(call, "/small/a", "/large/a", "/large/b", "/large/c")
     walks = call.here.node.limits.walks
     with (
-        patch.object(change_groups, "LARGE", 2),
+        patch.object(change_groups, "MAX_GROUP_ENTRIES", 2),
         patch.object(walks, "run_continuation", wraps=walks.run_continuation) as wait_for_turn,
     ):
         for name, turns in (("small", 0), ("large", 1)):

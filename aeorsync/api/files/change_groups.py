@@ -4,7 +4,7 @@ The cost of a change is proportional to the number of entries in the directory, 
 request is. A request with many changes therefore applies them in groups, and each group starts
 after the previous one has committed:
 
-- A group touches at most `LARGE` entries, so the writer thread is soon free for other requests.
+- A group touches at most `MAX_GROUP_ENTRIES` entries, so the writer thread is soon free for other requests.
 - A larger change forms its own group. It is prepared outside the writer thread, in a walk slot of
   its caller, and counts toward that caller's memory (`prepare_if_large`).
 - A change to a path that an earlier change adds to starts a new group, since its size may change.
@@ -28,7 +28,7 @@ from aeorsync.wire.limits import KIB
 
 T = TypeVar("T")
 
-LARGE: Final = 1000
+MAX_GROUP_ENTRIES: Final = 1000
 """Maximum number of entries that the writer thread processes for one request at a time."""
 _ENTRY_COST: Final = 3 * KIB
 """Memory that a prepared change uses per entry, in bytes."""
@@ -112,7 +112,7 @@ def _count_first_group(call: Call, extents: list[Extent]) -> int:
 
 
 def _limit(call: Call) -> int:
-    return MIN_INLINE_ROWS if call.caller.access.is_slow else LARGE
+    return MIN_INLINE_ROWS if call.caller.access.is_slow else MAX_GROUP_ENTRIES
 
 
 def _count_entries(view: View, path: TreePath, maximum: int) -> int:
