@@ -32,7 +32,7 @@ MAX_GROUP_ENTRIES: Final = 1000
 """Maximum number of entries that the writer thread processes for one request at a time."""
 _ENTRY_COST: Final = 3 * KIB
 """Memory that a prepared change uses per entry, in bytes."""
-_MAX_CHARGED: Final = 20_000
+_MAX_CHARGED_ENTRIES: Final = 20_000
 """Maximum number of entries charged to the memory budget, so that any directory can be changed."""
 
 
@@ -85,7 +85,7 @@ async def prepare_if_large(
             return _count_entries(view, path, maximum)
 
     def prepare() -> Callable[[Draft], T]:
-        call.memory.reserve(_ENTRY_COST * count(_MAX_CHARGED))
+        call.memory.reserve(_ENTRY_COST * count(_MAX_CHARGED_ENTRIES))
         return repository.run_apart(operation, call.intent)
 
     if not call.node.is_current_tree or await bridge.run(count, limit + 1) <= limit:
