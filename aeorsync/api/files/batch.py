@@ -14,7 +14,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.files import changes, trash
-from aeorsync.api.files.change_groups import Extent, in_groups, result_or_error
+from aeorsync.api.files.change_groups import ChangeExtent, in_groups, result_or_error
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     Access,
@@ -114,10 +114,10 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
     return json_response(BatchResults(results))
 
 
-def _change_extent(change: BatchChange) -> Extent:
+def _change_extent(change: BatchChange) -> ChangeExtent:
     if change.op == "restore":
-        return Extent(target=change.path)
-    return Extent(change.path, change.to)
+        return ChangeExtent(target=change.path)
+    return ChangeExtent(change.path, change.to)
 
 
 def _validate_batch(requested: list[BatchChange]) -> None:

@@ -36,7 +36,7 @@ _MAX_CHARGED_ENTRIES: Final = 20_000
 """Maximum number of entries charged to the memory budget, so that any directory can be changed."""
 
 
-class Extent(NamedTuple):
+class ChangeExtent(NamedTuple):
     """The source and target paths of a change, as requested. Empty if not applicable."""
 
     source: str = ""  # the change visits all entries below this path
@@ -44,7 +44,7 @@ class Extent(NamedTuple):
 
 
 async def in_groups(
-    call: Call, changes: Mapping[str, Extent], commit_group: Callable[[Call, list[str]], Awaitable[None]]
+    call: Call, changes: Mapping[str, ChangeExtent], commit_group: Callable[[Call, list[str]], Awaitable[None]]
 ) -> None:
     """Call ``commit_group`` with the labels of each group in order.
 
@@ -94,7 +94,7 @@ async def prepare_if_large(
     return await call.node.limits.walks.run_continuation(prepare, call.memory.owner)
 
 
-def _count_first_group(call: Call, extents: list[Extent]) -> int:
+def _count_first_group(call: Call, extents: list[ChangeExtent]) -> int:
     """Return the number of changes in the first group, which is at least one. Blocking."""
     left, targets = _limit(call), list[TreePath]()
     with call.node.tree.view() as view:
