@@ -14,7 +14,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.api.files import changes, trash
-from aeorsync.api.files.change_groups import ChangeExtent, in_groups, result_or_error
+from aeorsync.api.files.change_groups import ChangeExtent, commit_in_groups, result_or_error
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     Access,
@@ -110,7 +110,7 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
         submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _await_batch_result(one) for one in submitted])
 
-    await in_groups(call, {label: _change_extent(one) for label, one in requested.items()}, commit_group)
+    await commit_in_groups(call, {label: _change_extent(one) for label, one in requested.items()}, commit_group)
     return json_response(BatchResults(results))
 
 

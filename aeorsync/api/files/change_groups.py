@@ -43,7 +43,7 @@ class ChangeExtent(NamedTuple):
     target: str = ""  # the change may add any number of entries below this path
 
 
-async def in_groups(
+async def commit_in_groups(
     call: Call, changes: Mapping[str, ChangeExtent], commit_group: Callable[[Call, list[str]], Awaitable[None]]
 ) -> None:
     """Call ``commit_group`` with the labels of each group in order.

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
-from aeorsync.api.files.change_groups import ChangeExtent, in_groups, prepare_if_large, result_or_error
+from aeorsync.api.files.change_groups import ChangeExtent, commit_in_groups, prepare_if_large, result_or_error
 from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
 from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
@@ -277,7 +277,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
         label: ChangeExtent(text, f"{folder.rstrip('/')}/{text.rstrip('/').rpartition('/')[2]}")
         for label, text in sources.items()
     }
-    await in_groups(call, extents, commit_group)
+    await commit_in_groups(call, extents, commit_group)
     return json_response(CopiedReply(copied, errors))
 
 
