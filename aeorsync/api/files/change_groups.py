@@ -78,7 +78,7 @@ async def prepare_if_large(
     call: Call, path: TreePath, operation: Callable[[Draft], T]
 ) -> Callable[[Draft], T]:
     """Prepare a large change outside the writer thread. Return the operation to commit."""
-    repository, limit = call.node.repository, _limit(call)
+    repository, limit = call.node.repository, _group_entry_limit(call)
 
     def count(maximum: int) -> int:
         with repository.view() as view:
@@ -96,7 +96,7 @@ async def prepare_if_large(
 
 def _count_first_group(call: Call, extents: list[ChangeExtent]) -> int:
     """Return the number of changes in the first group, which is at least one. Blocking."""
-    left, targets = _limit(call), list[TreePath]()
+    left, targets = _group_entry_limit(call), list[TreePath]()
     with call.node.tree.view() as view:
         for count, extent in enumerate(extents):
             if (source := _parse(extent.source)) is not None:
@@ -111,7 +111,7 @@ def _count_first_group(call: Call, extents: list[ChangeExtent]) -> int:
     return len(extents)
 
 
-def _limit(call: Call) -> int:
+def _group_entry_limit(call: Call) -> int:
     return MIN_INLINE_ROWS if call.caller.access.is_slow else MAX_GROUP_ENTRIES
 
 
