@@ -100,7 +100,7 @@ def _count_first_group(call: Call, extents: list[ChangeExtent]) -> int:
     with call.node.tree.view() as view:
         for count, extent in enumerate(extents):
             if (source := _parse(extent.source)) is not None:
-                if any(_overlap(source, target) for target in targets):
+                if any(_paths_overlap(source, target) for target in targets):
                     return count
                 left -= _count_entries(view, source, left + 1)
             if (target := _parse(extent.target)) is not None:
@@ -119,7 +119,7 @@ def _count_entries(view: View, path: TreePath, maximum: int) -> int:
     return sum(1 for _ in islice(view.walk(path), maximum))
 
 
-def _overlap(one: TreePath, other: TreePath) -> bool:
+def _paths_overlap(one: TreePath, other: TreePath) -> bool:
     return paths.is_inside(one, other) or paths.is_inside(other, one)
 
 
