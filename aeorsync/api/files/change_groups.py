@@ -99,11 +99,11 @@ def _count_first_group(call: Call, extents: list[ChangeExtent]) -> int:
     left, targets = _group_entry_limit(call), list[TreePath]()
     with call.node.tree.view() as view:
         for count, extent in enumerate(extents):
-            if (source := _parse(extent.source)) is not None:
+            if (source := _valid_path_or_none(extent.source)) is not None:
                 if any(_paths_overlap(source, target) for target in targets):
                     return count
                 left -= _count_entries(view, source, left + 1)
-            if (target := _parse(extent.target)) is not None:
+            if (target := _valid_path_or_none(extent.target)) is not None:
                 targets.append(target)
                 left -= target.count("/") - 1  # the directories above it may have to be created
             if left < 0:
@@ -123,7 +123,7 @@ def _paths_overlap(one: TreePath, other: TreePath) -> bool:
     return paths.is_inside(one, other) or paths.is_inside(other, one)
 
 
-def _parse(text: str) -> TreePath | None:
+def _valid_path_or_none(text: str) -> TreePath | None:
     """Parse a path. Return None if it is empty, or invalid, which fails the change later."""
     try:
         return paths.parse(text) if text else None

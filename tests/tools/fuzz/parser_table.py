@@ -1133,7 +1133,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser("path", spelled(paths.parse), PATHS, ("core.paths:parse",), raw),
     Parser(
         "path in a batch",
-        lambda data: cursor_or_refusal(change_groups._parse(text(data))),
+        lambda data: cursor_or_refusal(change_groups._valid_path_or_none(text(data))),
         PATHS,
         ("api.files.change_groups:_parse",),
         raw,
