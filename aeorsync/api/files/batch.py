@@ -92,7 +92,7 @@ class BatchResults(msgspec.Struct, frozen=True):
     "/files/batch",
     access=Access.USER,
     request=BatchRequest,
-    parameters=(changes.CONFIRMED_FIELD, IDEMPOTENCY_KEY),
+    parameters=(changes.CONFIRMED_HEADER, IDEMPOTENCY_KEY),
     sees=Revisions.CURRENT,
 )
 async def apply_batch(call: Call) -> Json[BatchResults]:

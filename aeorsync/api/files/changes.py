@@ -73,12 +73,12 @@ _KIND_NAMES: dict[Kind, Literal["file", "symlink", "directory"]] = {
     Kind.DIRECTORY: "directory",
 }
 
-CONFIRMED_FIELD: Final = Parameter(
+CONFIRMED_HEADER: Final = Parameter(
     CONFIRMED, {"type": "boolean"}, "A person has confirmed the deletion.", "header"
 )
 DELETE_PARAMETERS: Final = (
     Parameter("recursive", {"type": "boolean"}, "Delete a folder with all its contents."),
-    CONFIRMED_FIELD,
+    CONFIRMED_HEADER,
     *CONDITIONS,
     IDEMPOTENCY_KEY,
     FORK,
