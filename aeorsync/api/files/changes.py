@@ -161,7 +161,7 @@ async def prepare_delete(
     tells=(ETAG,),
     sees=Revisions.FORKS,
 )
-async def rename(call: Call) -> Json[RenamedReply] | Json[FileReply]:
+async def move_or_patch(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     """Move an entry, or apply a merge patch to a JSON document."""
     headers = call.headers()
     if json_patch.content_type(headers) == json_patch.TYPE:
