@@ -251,7 +251,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     """Copy entries into a folder, each independently, or copy one entry to a new path."""
     request = await call.body(CopyRequest)
     if request.exact:
-        return await _copy_to(call, request)
+        return await _copy_to_exact_path(call, request)
     if request.replace:
         raise BadRequestError("`replace` requires `exact`; nothing was copied")
     if len(request.paths) > limits.MAX_COPIES:
@@ -281,7 +281,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     return json_response(CopiedReply(copied, errors))
 
 
-async def _copy_to(call: Call, request: CopyRequest) -> Json[CopiedReply]:
+async def _copy_to_exact_path(call: Call, request: CopyRequest) -> Json[CopiedReply]:
     """Copy a single entry to an exact destination path."""
     if len(request.paths) != 1:
         raise BadRequestError("`exact` requires exactly one source path; nothing was copied")
