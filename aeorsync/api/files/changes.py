@@ -265,7 +265,7 @@ async def copy(call: Call) -> Json[CopiedReply]:
     await steps.load_results(sources)
 
     async def commit_group(call: Call, labels: list[str]) -> None:
-        copies = [await _begin_copy(call, steps, at, sources[at], folder) for at in labels]
+        copies = [await _submit_copy(call, steps, at, sources[at], folder) for at in labels]
         for text, submitted in zip(map(sources.__getitem__, labels), copies, strict=True):
             result = await result_or_error(submitted)
             if isinstance(result, AeorError):
@@ -302,7 +302,7 @@ async def _copy_to_exact_path(call: Call, request: CopyRequest) -> Json[CopiedRe
     )
 
 
-async def _begin_copy(
+async def _submit_copy(
     call: Call, steps: IdempotentSteps[list[TreePath]], label: str, text: str, folder: TreePath
 ) -> "Future[list[TreePath]] | AeorError":
     """Submit one copy to the writer thread. Return any error, so other copies continue."""
