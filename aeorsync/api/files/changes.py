@@ -127,7 +127,7 @@ async def prepare_delete(
     is_confirmed = call.request.headers.get(CONFIRMED) == "true"
 
     def operation(draft: Draft) -> Kind:
-        _check_kind(draft, path, is_folder=is_folder)
+        _require_folder_if_slash(draft, path, is_folder=is_folder)
         kind = operations.delete(
             draft, path, recursive=recursive, conditions=conditions, access=call.caller.access
         )
@@ -198,7 +198,7 @@ async def prepare_move(
     permissions.require(call, to, Op.CREATE)
 
     def operation(draft: Draft) -> tuple[Kind, int]:
-        _check_kind(draft, path, is_folder=is_folder)
+        _require_folder_if_slash(draft, path, is_folder=is_folder)
         access, links = call.caller.access, call.node.accounts.public_links
         if call.node.is_current_tree:
             return moves.move(draft, links, path, to, conditions, access=access, replaces=replaces)
@@ -345,7 +345,7 @@ def _wants_snapshot(repository: Repository, path: TreePath, now_ms: int) -> bool
     return exists and snapshots.wants_snapshot_before_delete(repository, now_ms)
 
 
-def _check_kind(draft: Draft, path: TreePath, *, is_folder: bool) -> None:
+def _require_folder_if_slash(draft: Draft, path: TreePath, *, is_folder: bool) -> None:
     """Reject a file or symlink if the path ended in a slash."""
     visible = draft.live(path) if is_folder else None
     if visible is not None and visible.winner.kind != Kind.DIRECTORY:
