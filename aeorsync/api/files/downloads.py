@@ -71,7 +71,7 @@ _KIND_NAMES = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b
 _CREATED = (b"x-aeordb-created", b"x-aeordb-created-at")
 _UPDATED = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 
-Fields = list[tuple[bytes, bytes]]
+RawHeaders = list[tuple[bytes, bytes]]
 
 _DEFAULT_OPTIONS = Options.read(Query(b""))
 _QUERY = (
@@ -359,7 +359,7 @@ def _folder_response(
     return list_folder(node, view, found.path, request.options, request.access, request.share)
 
 
-def _folder_fields(node: Node, found: ResolvedEntry) -> Fields:
+def _folder_fields(node: Node, found: ResolvedEntry) -> RawHeaders:
     fields = [
         (b"content-type", b"application/json"),
         (b"x-aeordb-type", b"directory"),
@@ -389,7 +389,7 @@ def _file_response(
     node: Node,
     version: Version,
     request: ReadRequest,
-    fields: Fields,
+    fields: RawHeaders,
     part: tuple[int, int] | None,
 ) -> Response:
     """Return the response for a file or a byte range."""
@@ -411,7 +411,7 @@ def _file_response(
     return FileResponse(206 if part else 200, fields, first, None if is_all else pieces, node)
 
 
-def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> Fields:
+def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> RawHeaders:
     visible = None if found.visible is None else node.repository.shown(found.path, found.visible)
     return [
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
@@ -423,7 +423,7 @@ def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> Fields:
     ]
 
 
-def _time_fields(version: Version) -> Fields:
+def _time_fields(version: Version) -> RawHeaders:
     created, updated = b"%d" % version.created, b"%d" % version.updated
     return [
         *((name, created) for name in _CREATED),
@@ -431,7 +431,7 @@ def _time_fields(version: Version) -> Fields:
     ]
 
 
-def _file_fields(found: ResolvedEntry, version: Version) -> Fields:
+def _file_fields(found: ResolvedEntry, version: Version) -> RawHeaders:
     return [
         *(
             [(b"x-aeordb-link-target", print_path(found.path).encode())]
