@@ -68,7 +68,7 @@ from aeorsync.wire.headers import (
 )
 
 _KIND_NAMES = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b"symlink"}
-_CREATED = (b"x-aeordb-created", b"x-aeordb-created-at")
+_CREATED_HEADERS = (b"x-aeordb-created", b"x-aeordb-created-at")
 _UPDATED = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 
 RawHeaders = list[tuple[bytes, bytes]]
@@ -426,7 +426,7 @@ def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> RawHead
 def _time_fields(version: Version) -> RawHeaders:
     created, updated = b"%d" % version.created, b"%d" % version.updated
     return [
-        *((name, created) for name in _CREATED),
+        *((name, created) for name in _CREATED_HEADERS),
         *((name, updated) for name in _UPDATED),
     ]
 
