@@ -69,7 +69,7 @@ from aeorsync.wire.headers import (
 
 _KIND_NAMES = {Kind.FILE: b"file", Kind.DIRECTORY: b"directory", Kind.SYMLINK: b"symlink"}
 _CREATED_HEADERS = (b"x-aeordb-created", b"x-aeordb-created-at")
-_UPDATED = (b"x-aeordb-updated", b"x-aeordb-updated-at")
+_UPDATED_HEADERS = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 
 RawHeaders = list[tuple[bytes, bytes]]
 
@@ -427,7 +427,7 @@ def _time_fields(version: Version) -> RawHeaders:
     created, updated = b"%d" % version.created, b"%d" % version.updated
     return [
         *((name, created) for name in _CREATED_HEADERS),
-        *((name, updated) for name in _UPDATED),
+        *((name, updated) for name in _UPDATED_HEADERS),
     ]
 
 
