@@ -74,7 +74,7 @@ _UPDATED_HEADERS = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 RawHeaders = list[tuple[bytes, bytes]]
 
 _DEFAULT_OPTIONS = Options.read(Query(b""))
-_QUERY = (
+_QUERY_PARAMETERS = (
     Parameter(
         "version",
         {"type": "string"},
@@ -162,12 +162,12 @@ def _version_id(query: Query) -> str | None:
     "/files",
     summary="Get the headers of `GET /files`.",
     access=Access.USER,
-    parameters=_QUERY,
+    parameters=_QUERY_PARAMETERS,
     sees=Revisions.ALL,
     tells=FILE_FIELDS,
 )
 @routes.add(
-    "GET", "/files", access=Access.USER, reply=Listing, parameters=_QUERY, sees=Revisions.ALL
+    "GET", "/files", access=Access.USER, reply=Listing, parameters=_QUERY_PARAMETERS, sees=Revisions.ALL
 )
 async def get_root(call: Call) -> Response:
     """List the root folder."""
@@ -181,7 +181,7 @@ async def get_root(call: Call) -> Response:
     access=Access.USER,
     also=(304,),
     errors=(PreconditionError,),
-    parameters=(*_QUERY, *READ_CONDITIONS),
+    parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS),
     sees=Revisions.ALL,
     tells=FILE_FIELDS,
 )
@@ -191,7 +191,7 @@ async def get_root(call: Call) -> Response:
     summary="List a folder.",
     access=Access.USER,
     reply=Listing,
-    parameters=_QUERY,
+    parameters=_QUERY_PARAMETERS,
     sees=Revisions.ALL,
 )
 @routes.add(
@@ -199,7 +199,7 @@ async def get_root(call: Call) -> Response:
     "/files/{path:path}",
     access=Access.USER,
     errors=(PreconditionError, BadRangeError),
-    parameters=(*_QUERY, *READ_CONDITIONS, *RANGE_HEADERS),
+    parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     also=(206, 304),
     sees=Revisions.ALL,
