@@ -86,12 +86,12 @@ _QUERY_PARAMETERS = (
     *PARAMETERS,
 )
 _NUMBER, _TEXT = {"type": "integer"}, {"type": "string"}
-_KIND = Parameter(
+_TYPE_HEADER = Parameter(
     "X-AeorDB-Type", {"enum": ["file", "directory", "symlink"]}, "The type of the entry.", "header"
 )
 FILE_FIELDS = (
     *VALIDATOR_HEADERS,
-    _KIND,
+    _TYPE_HEADER,
     Parameter("X-AeorDB-Path", _TEXT, "The requested path, percent-encoded.", "header"),
     Parameter(
         "X-AeorDB-Link-Target",
