@@ -40,7 +40,7 @@ from aeorsync.api.bodies.frames import (
     read_frames,
 )
 from aeorsync.api.bodies.sending import with_recovery
-from aeorsync.api.files.downloads import FILE_FIELDS, get_version
+from aeorsync.api.files.downloads import FILE_HEADERS, get_version
 from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, UploadBody, check_body
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
@@ -244,7 +244,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
     media=("*/*",),
     also=(206, 304),
     tells=(
-        *FILE_FIELDS,
+        *FILE_HEADERS,
         Parameter("X-AeorDB-Hash", {"type": "string"}, "The requested hash.", "header"),
     ),
 )

@@ -89,7 +89,7 @@ _NUMBER, _TEXT = {"type": "integer"}, {"type": "string"}
 _TYPE_HEADER = Parameter(
     "X-AeorDB-Type", {"enum": ["file", "directory", "symlink"]}, "The type of the entry.", "header"
 )
-FILE_FIELDS = (
+FILE_HEADERS = (
     *VALIDATOR_HEADERS,
     _TYPE_HEADER,
     Parameter("X-AeorDB-Path", _TEXT, "The requested path, percent-encoded.", "header"),
@@ -164,7 +164,7 @@ def _version_id(query: Query) -> str | None:
     access=Access.USER,
     parameters=_QUERY_PARAMETERS,
     sees=Revisions.ALL,
-    tells=FILE_FIELDS,
+    tells=FILE_HEADERS,
 )
 @routes.add(
     "GET", "/files", access=Access.USER, reply=Listing, parameters=_QUERY_PARAMETERS, sees=Revisions.ALL
@@ -183,7 +183,7 @@ async def get_root(call: Call) -> Response:
     errors=(PreconditionError,),
     parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS),
     sees=Revisions.ALL,
-    tells=FILE_FIELDS,
+    tells=FILE_HEADERS,
 )
 @routes.add(
     "GET",
@@ -203,7 +203,7 @@ async def get_root(call: Call) -> Response:
     media=("*/*",),
     also=(206, 304),
     sees=Revisions.ALL,
-    tells=FILE_FIELDS,
+    tells=FILE_HEADERS,
 )
 async def get(call: Call) -> Response:
     """Download a file. A folder is listed, as if its path had a trailing slash."""
