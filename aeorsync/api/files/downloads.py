@@ -169,7 +169,7 @@ def _version_id(query: Query) -> str | None:
 @routes.add(
     "GET", "/files", access=Access.USER, reply=Listing, parameters=_QUERY_PARAMETERS, sees=Revisions.ALL
 )
-async def get_root(call: Call) -> Response:
+async def list_root(call: Call) -> Response:
     """List the root folder."""
     return await get_named(call, paths.ROOT)
 
