@@ -171,7 +171,7 @@ def _version_id(query: Query) -> str | None:
 )
 async def list_root(call: Call) -> Response:
     """List the root folder."""
-    return await get_named(call, paths.ROOT)
+    return await read_path(call, paths.ROOT)
 
 
 @routes.add(
@@ -210,7 +210,7 @@ async def get(call: Call) -> Response:
     return await _read(call.node, ReadRequest.read(call, call.raw_path))
 
 
-async def get_named(call: Call, path: TreePath) -> Response:
+async def read_path(call: Call, path: TreePath) -> Response:
     """Read a file or list a folder whose path is not in the URL."""
     return await _read(call.node, ReadRequest.read(call, path))
 

@@ -93,7 +93,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     name = paths.fold(query.text("name") or "")
     access = call.caller.access
     if text is None and await bridge.run(_exists, call.node, _NAME, access):
-        return await downloads.get_named(call, _NAME)
+        return await downloads.read_path(call, _NAME)
     path = paths.parse(text or "/")
     if paging is not None:
         return await walk_response(call, partial(_page, call.node, path, name, paging, access))
