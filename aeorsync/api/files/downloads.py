@@ -207,21 +207,21 @@ async def list_root(call: Call) -> Response:
 )
 async def get(call: Call) -> Response:
     """Download a file. A folder is listed, as if its path had a trailing slash."""
-    return await _read(call.node, ReadRequest.read(call, call.raw_path))
+    return await _read_with_recovery(call.node, ReadRequest.read(call, call.raw_path))
 
 
 async def read_path(call: Call, path: TreePath) -> Response:
     """Read a file or list a folder whose path is not in the URL."""
-    return await _read(call.node, ReadRequest.read(call, path))
+    return await _read_with_recovery(call.node, ReadRequest.read(call, path))
 
 
 async def get_version(call: Call, path: TreePath, version_id: str) -> Response:
     """Read one version of a file whose path is not in the URL."""
     request = replace(ReadRequest.read(call, path), version=version_id)
-    return await _read(call.node, request)
+    return await _read_with_recovery(call.node, request)
 
 
-async def _read(node: Node, request: ReadRequest) -> Response:
+async def _read_with_recovery(node: Node, request: ReadRequest) -> Response:
     """Respond to a read, fetching missing chunks from peers."""
     try:
         response = await with_recovery(node, respond, node, request)
