@@ -274,7 +274,7 @@ def respond(node: Node, request: ReadRequest) -> Response:
             node, found, version = _find_requested_version(node, view, request, request.version)
             validators = Validators(print_etag(version.id), Entry((version,)).changed)
         else:
-            found = _find(view, request)
+            found = _find_entry(view, request)
             if found.entry is None or found.visible is None or found.kind == Kind.DIRECTORY:
                 return _folder_response(node, view, found, request)
             version = found.visible.winner
@@ -316,7 +316,7 @@ def respond_with(
     return _file_response(node, version, request, [*fields, *_file_fields(found, version)], part)
 
 
-def _find(view: View, request: ReadRequest) -> ResolvedEntry:
+def _find_entry(view: View, request: ReadRequest) -> ResolvedEntry:
     """Return the entry at the path. For HEAD, a dangling symlink exists, as in listings."""
     find = partial(
         resolve.find, view, request.path, folder=request.is_folder, access=request.access
