@@ -224,7 +224,7 @@ async def get_version(call: Call, path: TreePath, version_id: str) -> Response:
 async def _read_with_recovery(node: Node, request: ReadRequest) -> Response:
     """Respond to a read, fetching missing chunks from peers."""
     try:
-        response = await with_recovery(node, respond, node, request)
+        response = await with_recovery(node, build_read_response, node, request)
         # With ``nofollow``, clients request only metadata, which outlives the content.
         if request.is_head and request.follow and request.version is not None:
             await _require_content(node, request, request.version)
@@ -267,7 +267,7 @@ def _may_be_evicted(node: Node, path: TreePath, version_id: str) -> bool:
     return snapshot is None
 
 
-def respond(node: Node, request: ReadRequest) -> Response:
+def build_read_response(node: Node, request: ReadRequest) -> Response:
     """Return the response to a read. Blocking."""
     with node.tree.view() as view:
         if request.version is not None:

@@ -20,7 +20,7 @@ from starlette.responses import Response
 
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import resolve
-from aeorsync.api.files.downloads import ReadRequest, respond
+from aeorsync.api.files.downloads import ReadRequest, build_read_response
 from aeorsync.api.files.listing import HIDDEN, Options
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive
@@ -273,7 +273,7 @@ async def send_contents(visit: Visit) -> Response:
         share=call.memory,
     )
     try:
-        response = await with_recovery(node, respond, node, request)
+        response = await with_recovery(node, build_read_response, node, request)
     except NotFoundError as error:
         raise not_shared_error() from error
     if response.status_code in {200, 206} and not (is_head or is_preview or _is_resumed(response)):
