@@ -23,7 +23,7 @@ from aeorsync.api.dav.gate import Gate
 from aeorsync.api.dav.resources import locate, parse_dav_path
 from aeorsync.api.dav.saves import Client
 from aeorsync.api.files import resolve
-from aeorsync.api.files.downloads import ReadRequest, respond_with
+from aeorsync.api.files.downloads import ReadRequest, version_response
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, Headers
 from aeorsync.api.web.endpoint import Call, Routes
@@ -114,7 +114,7 @@ def _respond(call: Call, requested: TreePath) -> tuple[Response, Read | None]:
         if not request.is_head and any(access.may(found.path, op) for op in _CHANGES):
             is_reread = rereads_before_writing(call) and _holds_lock(call, view, found.path)
             read = client.record_of_read(found.path, version, is_reread=is_reread)
-    return respond_with(node, found, version, resources.validators(version), request), read
+    return version_response(node, found, version, resources.validators(version), request), read
 
 
 def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:

@@ -283,10 +283,10 @@ def build_read_response(node: Node, request: ReadRequest) -> Response:
                 etag_headers.etag(node, found.path, found.entry),
                 found.entry.changed if is_dated else None,
             )
-    return respond_with(node, found, version, validators, request)
+    return version_response(node, found, version, validators, request)
 
 
-def respond_with(
+def version_response(
     node: Node,
     found: ResolvedEntry,
     version: Version,
