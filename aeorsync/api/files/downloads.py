@@ -355,11 +355,11 @@ def _folder_response(
     node: Node, view: View, found: ResolvedEntry, request: ReadRequest
 ) -> Response:
     if request.is_head:
-        return FileResponse(200, _folder_fields(node, found))
+        return FileResponse(200, _folder_headers(node, found))
     return list_folder(node, view, found.path, request.options, request.access, request.share)
 
 
-def _folder_fields(node: Node, found: ResolvedEntry) -> RawHeaders:
+def _folder_headers(node: Node, found: ResolvedEntry) -> RawHeaders:
     fields = [
         (b"content-type", b"application/json"),
         (b"x-aeordb-type", b"directory"),
