@@ -303,7 +303,7 @@ def version_response(
         )
     fields = [
         *validators.response_headers(node.wall.now_ms()),
-        *_entry_fields(node, found, version),
+        *_entry_headers(node, found, version),
     ]
     if version.kind == Kind.SYMLINK:
         fields.append((b"x-aeordb-link-target", print_path(version.target).encode()))
@@ -411,7 +411,7 @@ def _file_response(
     return FileResponse(206 if part else 200, fields, first, None if is_all else pieces, node)
 
 
-def _entry_fields(node: Node, found: ResolvedEntry, version: Version) -> RawHeaders:
+def _entry_headers(node: Node, found: ResolvedEntry, version: Version) -> RawHeaders:
     visible = None if found.visible is None else node.repository.shown(found.path, found.visible)
     return [
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
