@@ -368,7 +368,7 @@ def _folder_headers(node: Node, found: ResolvedEntry) -> RawHeaders:
     if found.entry is not None and found.visible is not None:
         fields.append((b"etag", etag_headers.etag(node, found.path, found.entry).encode()))
         fields.append((b"x-aeorsync-mode", b"%o" % found.visible.winner.mode))
-        fields += _time_fields(found.visible.winner)
+        fields += _time_headers(found.visible.winner)
     return fields
 
 
@@ -417,13 +417,13 @@ def _entry_headers(node: Node, found: ResolvedEntry, version: Version) -> RawHea
         (b"x-aeordb-type", _KIND_NAMES[Kind(version.kind)]),
         (b"x-aeordb-path", print_path(found.requested_path).encode()),
         (b"x-aeordb-size", b"%d" % version.content.size),
-        *_time_fields(version),
+        *_time_headers(version),
         (b"x-aeorsync-version", version.id.encode()),
         *([(b"x-aeorsync-conflict", b"true")] if visible and visible.losers else []),
     ]
 
 
-def _time_fields(version: Version) -> RawHeaders:
+def _time_headers(version: Version) -> RawHeaders:
     created, updated = b"%d" % version.created, b"%d" % version.updated
     return [
         *((name, created) for name in _CREATED_HEADERS),
