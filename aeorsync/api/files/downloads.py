@@ -313,7 +313,7 @@ def version_response(
         if request.is_head
         else validators.requested_range(request.headers, version.content.size)
     )
-    return _file_response(node, version, request, [*fields, *_file_fields(found, version)], part)
+    return _file_response(node, version, request, [*fields, *_file_headers(found, version)], part)
 
 
 def _find_entry(view: View, request: ReadRequest) -> ResolvedEntry:
@@ -431,7 +431,7 @@ def _time_headers(version: Version) -> RawHeaders:
     ]
 
 
-def _file_fields(found: ResolvedEntry, version: Version) -> RawHeaders:
+def _file_headers(found: ResolvedEntry, version: Version) -> RawHeaders:
     return [
         *(
             [(b"x-aeordb-link-target", print_path(found.path).encode())]
