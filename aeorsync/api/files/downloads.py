@@ -299,7 +299,7 @@ def version_response(
         return not_modified
     if version.kind == Kind.SYMLINK and not request.is_head:
         return json_response(
-            link_reply(found.path, version, validators.tag), headers={"ETag": validators.tag}
+            symlink_reply(found.path, version, validators.tag), headers={"ETag": validators.tag}
         )
     fields = [
         *validators.response_headers(node.wall.now_ms()),
@@ -372,7 +372,7 @@ def _folder_headers(node: Node, found: ResolvedEntry) -> RawHeaders:
     return fields
 
 
-def link_reply(path: TreePath, version: Version, tag: str) -> LinkReply:
+def symlink_reply(path: TreePath, version: Version, tag: str) -> LinkReply:
     """Return the response body for a symlink."""
     return LinkReply(
         path=path,

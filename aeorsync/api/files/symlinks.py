@@ -6,7 +6,7 @@ rejected, because that namespace exists only for peers.
 
 import re
 
-from aeorsync.api.files.downloads import link_reply
+from aeorsync.api.files.downloads import symlink_reply
 from aeorsync.api.files.uploads import CONDITIONS
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.node import Node
@@ -161,4 +161,4 @@ def _reply(
     node: Node, path: TreePath, version: Version, entry: Entry, status: int
 ) -> Json[LinkReply]:
     tag = etag_headers.etag(node, path, entry)
-    return json_response(link_reply(path, version, tag), status, {"ETag": tag})
+    return json_response(symlink_reply(path, version, tag), status, {"ETag": tag})
