@@ -43,7 +43,7 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import NS_PER_MS
 
-Mode = Literal["full", "bytes", "lines", "json_pointer"]
+RangeMode = Literal["full", "bytes", "lines", "json_pointer"]
 
 
 _encode = msgspec.json.Encoder().encode
@@ -69,7 +69,7 @@ class Span(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             MiB.
     """
 
-    mode: Mode = "full"
+    mode: RangeMode = "full"
     start: int = 0
     end: int | None = None
     pointer: str | None = None
