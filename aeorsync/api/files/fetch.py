@@ -47,7 +47,7 @@ RangeMode = Literal["full", "bytes", "lines", "json_pointer"]
 
 
 _encode = msgspec.json.Encoder().encode
-_PARTIAL_STATUS, _WHOLE = 206, 200
+_PARTIAL_STATUS, _OK_STATUS = 206, 200
 _SEARCHED = {"lines", "json_pointer"}
 
 
@@ -498,7 +498,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
         source_size=version.content.size,
         encoding=item.encoding,
         truncated=planned.is_truncated,
-        status=_WHOLE if is_whole else _PARTIAL_STATUS,
+        status=_OK_STATUS if is_whole else _PARTIAL_STATUS,
     )
 
 
