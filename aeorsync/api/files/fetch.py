@@ -48,7 +48,7 @@ RangeMode = Literal["full", "bytes", "lines", "json_pointer"]
 
 _encode = msgspec.json.Encoder().encode
 _PARTIAL_STATUS, _OK_STATUS = 206, 200
-_SEARCHED = {"lines", "json_pointer"}
+_SCANNING_MODES = {"lines", "json_pointer"}
 
 
 _ITEM_COST = 4096
@@ -253,7 +253,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         request, items = await bridge.run(_read, call, memory, body)
         call.memory.reserve(_SENDING + _ITEM_COST * len(items))
     node = call.node
-    is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SEARCHED for item in items)
+    is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SCANNING_MODES for item in items)
     planning = partial(_plan, node, call.caller, request, items)
     plan = await with_async_recovery(
         node, partial(call.run_queued if is_long else bridge.run, planning)
@@ -322,7 +322,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
 def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None:
     """Reject a request up front if its file sizes show that it would scan too much."""
     scan_budget = _ScanBudget(limits.MAX_FETCH)
-    for item in (item for item in items if item.range.mode in _SEARCHED):
+    for item in (item for item in items if item.range.mode in _SCANNING_MODES):
         bridge.raise_if_cancelled()
         visible = None
         with suppress(AeorError):  # planning reports the error
