@@ -53,7 +53,7 @@ _SCANNING_MODES = {"lines", "json_pointer"}
 
 _ITEM_COST = 4096
 """Memory used by an item and its entry until the response ends, in bytes."""
-_SENDING = 16 * limits.MIB
+_SEND_BUFFER_BYTES = 16 * limits.MIB
 
 routes = Routes()
 
@@ -251,7 +251,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         body = await call.bytes(limits.MAX_FETCH_BODY, memory.reserve)
         request, items = await bridge.run(_read, call, memory, body)
-        call.memory.reserve(_SENDING + _ITEM_COST * len(items))
+        call.memory.reserve(_SEND_BUFFER_BYTES + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SCANNING_MODES for item in items)
     planning = partial(_plan, node, call.caller, request, items)
