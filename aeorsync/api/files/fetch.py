@@ -75,7 +75,7 @@ class Span(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     pointer: str | None = None
 
 
-FULL = Span()
+WHOLE_FILE = Span()
 
 
 class FetchItem(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -93,7 +93,7 @@ class FetchItem(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     path: str
     id: str | int | None = None
-    range: Span = FULL
+    range: Span = WHOLE_FILE
     content_hash: str | None = None
     max_bytes: int | None = None
     encoding: Literal["utf-8", "base64"] = "utf-8"
@@ -482,7 +482,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
     span = item.range
     if span.mode in {"full", "bytes"}:
         span = Span(span.mode, planned.start, planned.stop)
-    is_whole = item.range == FULL and not planned.is_truncated
+    is_whole = item.range == WHOLE_FILE and not planned.is_truncated
     return FetchedItem(
         id=item.path if item.id is None else item.id,
         path=planned.path,
