@@ -212,14 +212,14 @@ class _PlannedItem:
 
 
 @dataclass(frozen=True, slots=True)
-class _Failed:
+class _PlanningFailure:
     """One item that cannot be sent."""
 
     item: FetchItem
     error: AeorError
 
 
-_Plan = list[_PlannedItem | _Failed]
+_Plan = list[_PlannedItem | _PlanningFailure]
 
 
 @dataclass(slots=True)
@@ -312,7 +312,7 @@ def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchIt
             except AeorError as error:
                 if not request.continue_on_error:
                     raise
-                plan.append(_Failed(item, error))
+                plan.append(_PlanningFailure(item, error))
             else:
                 remaining -= planned.stop - planned.start
                 plan.append(planned)
@@ -435,7 +435,7 @@ def _stream_paths_response(
     before = b"{"
     for planned in plan:
         yield before + _encode(planned.item.path) + b":"
-        if isinstance(planned, _Failed):
+        if isinstance(planned, _PlanningFailure):
             yield _encode(_failure(planned, msgspec.UNSET))
         else:
             version = planned.version
@@ -463,16 +463,16 @@ def _stream_items_response(
     for at, planned in enumerate(plan):
         if at:
             yield b","
-        if isinstance(planned, _Failed):
+        if isinstance(planned, _PlanningFailure):
             item = planned.item
             yield _encode(_failure(planned, item.path if item.id is None else item.id))
         else:
             yield from _with_content(reader, planned, _encode(_to_fetched_item(node, planned)))
-    has_errors = any(isinstance(planned, _Failed) for planned in plan)
+    has_errors = any(isinstance(planned, _PlanningFailure) for planned in plan)
     yield b'],"has_errors":' + _encode(has_errors) + b"}"
 
 
-def _failure(failed: _Failed, name: str | int | msgspec.UnsetType) -> FailedItem:
+def _failure(failed: _PlanningFailure, name: str | int | msgspec.UnsetType) -> FailedItem:
     error = failed.error
     return FailedItem(failed.item.path, error.status, error.message, error.code, name)
 
