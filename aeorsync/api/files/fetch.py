@@ -250,7 +250,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     """Download multiple files, or parts of them, in one response."""
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         body = await call.bytes(limits.MAX_FETCH_BODY, memory.reserve)
-        request, items = await bridge.run(_read, call, memory, body)
+        request, items = await bridge.run(_read_fetch_request, call, memory, body)
         call.memory.reserve(_SEND_BUFFER_BYTES + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SCANNING_MODES for item in items)
@@ -267,7 +267,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     return StreamingResponse(stream_in_threads(pieces), media_type="application/json")
 
 
-def _read(
+def _read_fetch_request(
     call: Call, memory: MemoryReservation, body: bytes
 ) -> tuple[FetchRequest, list[FetchItem]]:
     memory.reserve_for_json(body)
