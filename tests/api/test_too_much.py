@@ -165,8 +165,8 @@ def test_fetch_of_too_many_paths_is_rejected_without_reading_the_rest() -> None:
         pytest.fail("looked further")
 
     with pytest.raises(TooLargeError):
-        fetch._items(FetchRequest(paths=cast("list[str]", paths())))
-    assert len(fetch._items(FetchRequest(paths=["/a"] * 2 * limits.MAX_FETCH_ITEMS))) == 1
+        fetch._requested_items(FetchRequest(paths=cast("list[str]", paths())))
+    assert len(fetch._requested_items(FetchRequest(paths=["/a"] * 2 * limits.MAX_FETCH_ITEMS))) == 1
 
 
 @pytest.mark.parametrize(("rule", "is_told"), [(READS, True), ({"/team/**": "crudl---"}, False)])

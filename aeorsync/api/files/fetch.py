@@ -272,10 +272,10 @@ def _read_fetch_request(
 ) -> tuple[FetchRequest, list[FetchItem]]:
     memory.reserve_for_json(body)
     request = call.parse(body, FetchRequest)
-    return request, _items(request)
+    return request, _requested_items(request)
 
 
-def _items(request: FetchRequest) -> list[FetchItem]:
+def _requested_items(request: FetchRequest) -> list[FetchItem]:
     if (request.paths is None) == (request.items is None):
         raise BadRequestError("specify either paths or items")
     if not 0 <= request.max_bytes <= limits.MAX_FETCH:
