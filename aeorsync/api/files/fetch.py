@@ -254,7 +254,7 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         call.memory.reserve(_SEND_BUFFER_BYTES + _ITEM_COST * len(items))
     node = call.node
     is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SCANNING_MODES for item in items)
-    planning = partial(_plan, node, call.caller, request, items)
+    planning = partial(_plan_items, node, call.caller, request, items)
     plan = await with_async_recovery(
         node, partial(call.run_queued if is_long else bridge.run, planning)
     )
@@ -293,7 +293,7 @@ def _requested_items(request: FetchRequest) -> list[FetchItem]:
 # Planning
 
 
-def _plan(node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]) -> _Plan:
+def _plan_items(node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]) -> _Plan:
     """Plan all items from one view of the tree. Blocking."""
     plan: _Plan = []
     remaining, scan_budget = request.max_bytes, _ScanBudget(limits.MAX_FETCH)
