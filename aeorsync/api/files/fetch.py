@@ -436,7 +436,7 @@ def _stream_paths_response(
     for planned in plan:
         yield before + _encode(planned.item.path) + b":"
         if isinstance(planned, _PlanningFailure):
-            yield _encode(_failure(planned, msgspec.UNSET))
+            yield _encode(_to_failed_item(planned, msgspec.UNSET))
         else:
             version = planned.version
             metadata = FetchedFile(
@@ -465,14 +465,14 @@ def _stream_items_response(
             yield b","
         if isinstance(planned, _PlanningFailure):
             item = planned.item
-            yield _encode(_failure(planned, item.path if item.id is None else item.id))
+            yield _encode(_to_failed_item(planned, item.path if item.id is None else item.id))
         else:
             yield from _with_content(reader, planned, _encode(_to_fetched_item(node, planned)))
     has_errors = any(isinstance(planned, _PlanningFailure) for planned in plan)
     yield b'],"has_errors":' + _encode(has_errors) + b"}"
 
 
-def _failure(failed: _PlanningFailure, name: str | int | msgspec.UnsetType) -> FailedItem:
+def _to_failed_item(failed: _PlanningFailure, name: str | int | msgspec.UnsetType) -> FailedItem:
     error = failed.error
     return FailedItem(failed.item.path, error.status, error.message, error.code, name)
 
