@@ -450,7 +450,7 @@ def _stream_paths_response(
                 content_hash=version.content.hash.hex(),
                 etag=etag_headers.etag(node, planned.path, planned.entry),
             )
-            yield from _with_content(reader, planned, _encode(metadata))
+            yield from _stream_with_content(reader, planned, _encode(metadata))
         before = b","
     yield b"{}" if before == b"{" else b"}"
 
@@ -467,7 +467,7 @@ def _stream_items_response(
             item = planned.item
             yield _encode(_to_failed_item(planned, item.path if item.id is None else item.id))
         else:
-            yield from _with_content(reader, planned, _encode(_to_fetched_item(node, planned)))
+            yield from _stream_with_content(reader, planned, _encode(_to_fetched_item(node, planned)))
     has_errors = any(isinstance(planned, _PlanningFailure) for planned in plan)
     yield b'],"has_errors":' + _encode(has_errors) + b"}"
 
@@ -502,7 +502,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
     )
 
 
-def _with_content(
+def _stream_with_content(
     reader: BlockingFileReader, planned: _PlannedItem, metadata: bytes
 ) -> Generator[bytes, None, None]:
     """Yield an encoded object, with ``content`` and ``lossy`` added as its last fields."""
