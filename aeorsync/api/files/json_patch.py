@@ -46,9 +46,9 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.wire import limits
 
-TYPE = b"application/merge-patch+json"
+MERGE_PATCH_TYPE = b"application/merge-patch+json"
 PATCH = Parameter(
-    "Content-Type", {"type": "string"}, f"{TYPE.decode()} for a merge patch.", "header"
+    "Content-Type", {"type": "string"}, f"{MERGE_PATCH_TYPE.decode()} for a merge patch.", "header"
 )
 DEPTH = Parameter(
     "depth",
