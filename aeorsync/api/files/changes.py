@@ -153,7 +153,7 @@ async def prepare_delete(
         *CONDITIONS,
         MTIME_FIELD,
         MODE_FIELD,
-        json_patch.PATCH,
+        json_patch.CONTENT_TYPE_HEADER,
         json_patch.DEPTH,
         IDEMPOTENCY_KEY,
         FORK,

@@ -1,4 +1,4 @@
-"""`PATCH /files/{path}` with a merge patch: updates parts of a JSON document.
+"""`CONTENT_TYPE_HEADER /files/{path}` with a merge patch: updates parts of a JSON document.
 
     read the document -> merge -> commit if the path has not changed, otherwise retry
 
@@ -47,7 +47,7 @@ from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.wire import limits
 
 MERGE_PATCH_TYPE = b"application/merge-patch+json"
-PATCH = Parameter(
+CONTENT_TYPE_HEADER = Parameter(
     "Content-Type", {"type": "string"}, f"{MERGE_PATCH_TYPE.decode()} for a merge patch.", "header"
 )
 DEPTH = Parameter(
