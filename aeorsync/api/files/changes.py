@@ -154,7 +154,7 @@ async def prepare_delete(
         MTIME_FIELD,
         MODE_FIELD,
         json_patch.CONTENT_TYPE_HEADER,
-        json_patch.DEPTH,
+        json_patch.DEPTH_PARAMETER,
         IDEMPOTENCY_KEY,
         FORK,
     ),

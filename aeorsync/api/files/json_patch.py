@@ -50,7 +50,7 @@ MERGE_PATCH_TYPE = b"application/merge-patch+json"
 CONTENT_TYPE_HEADER = Parameter(
     "Content-Type", {"type": "string"}, f"{MERGE_PATCH_TYPE.decode()} for a merge patch.", "header"
 )
-DEPTH = Parameter(
+DEPTH_PARAMETER = Parameter(
     "depth",
     {"type": "integer"},
     "For a merge patch, the number of object levels to merge. Deeper values are replaced.",
