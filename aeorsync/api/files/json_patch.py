@@ -56,7 +56,7 @@ DEPTH_PARAMETER = Parameter(
     "For a merge patch, the number of object levels to merge. Deeper values are replaced.",
 )
 _JSON = "application/json"
-_TRIES = 32
+_MAX_ATTEMPTS = 32
 _DEEPEST = -(10**9)
 _COPIES = 2
 _LONG = 256 * limits.KIB
@@ -81,7 +81,7 @@ async def merge(call: Call) -> Json[FileReply]:
         patch = await bridge.run(_to_utf8_json, patch, "the patch")
         lock = _locks.setdefault(upload.path, asyncio.Lock())
         async with lock:
-            for _ in range(_TRIES):
+            for _ in range(_MAX_ATTEMPTS):
                 try:
                     return await _try_merge(call, upload, patch, ALL if depth is None else depth)
                 except StaleError:
