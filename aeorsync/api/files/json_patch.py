@@ -57,7 +57,7 @@ DEPTH_PARAMETER = Parameter(
 )
 _JSON = "application/json"
 _MAX_ATTEMPTS = 32
-_DEEPEST = -(10**9)
+_MIN_DEPTH = -(10**9)
 _COPIES = 2
 _LONG = 256 * limits.KIB
 """Combined size of patch and document in bytes above which merging queues for a walk slot."""
@@ -75,7 +75,7 @@ class _Original:
 async def merge(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
     upload = UploadRequest.read(call, call.headers())
-    depth = Query.from_call(call).integer("depth", _DEEPEST, ALL)
+    depth = Query.from_call(call).integer("depth", _MIN_DEPTH, ALL)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         patch = await call.bytes(limits.MAX_PATCH, memory.reserve)
         patch = await bridge.run(_to_utf8_json, patch, "the patch")
