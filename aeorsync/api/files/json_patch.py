@@ -58,7 +58,7 @@ DEPTH_PARAMETER = Parameter(
 _JSON = "application/json"
 _MAX_ATTEMPTS = 32
 _MIN_DEPTH = -(10**9)
-_COPIES = 2
+_COPIES_IN_MEMORY = 2
 _LONG = 256 * limits.KIB
 """Combined size of patch and document in bytes above which merging queues for a walk slot."""
 _locks: WeakValueDictionary[TreePath, asyncio.Lock] = WeakValueDictionary()
@@ -115,7 +115,7 @@ async def _merged(
     if old.version is not None:
         _check_document(upload.path, old.version)
         # Reserve memory for the original and the patched document.
-        memory.reserve(_COPIES * old.version.content.size)
+        memory.reserve(_COPIES_IN_MEMORY * old.version.content.size)
         document = await with_recovery(node, _read, node.tree, old.version.content)
     work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (
