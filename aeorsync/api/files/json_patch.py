@@ -59,7 +59,7 @@ _JSON = "application/json"
 _MAX_ATTEMPTS = 32
 _MIN_DEPTH = -(10**9)
 _COPIES_IN_MEMORY = 2
-_LONG = 256 * limits.KIB
+_MAX_UNQUEUED_BYTES = 256 * limits.KIB
 """Combined size of patch and document in bytes above which merging queues for a walk slot."""
 _locks: WeakValueDictionary[TreePath, asyncio.Lock] = WeakValueDictionary()
 
@@ -119,7 +119,7 @@ async def _merged(
         document = await with_recovery(node, _read, node.tree, old.version.content)
     work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (
-        call.run_queued(work) if len(patch) + len(document or b"") > _LONG else bridge.run(work)
+        call.run_queued(work) if len(patch) + len(document or b"") > _MAX_UNQUEUED_BYTES else bridge.run(work)
     )
 
 
