@@ -65,7 +65,7 @@ _locks: WeakValueDictionary[TreePath, asyncio.Lock] = WeakValueDictionary()
 
 
 @dataclass(frozen=True, slots=True)
-class _Original:
+class _OriginalDocument:
     """The document that a patch is applied to."""
 
     entry: Entry | None  # the entry at the path when it was read; None if there was none
@@ -106,7 +106,7 @@ async def _try_merge(
 async def _merged(
     call: Call,
     upload: UploadRequest,
-    old: _Original,
+    old: _OriginalDocument,
     memory: MemoryReservation,
     patch: bytes,
     depth: int,
@@ -123,7 +123,7 @@ async def _merged(
     )
 
 
-def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Original:
+def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _OriginalDocument:
     """Find the document to patch. Blocking.
 
     Raises:
@@ -139,12 +139,12 @@ def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Or
     if not all(access.may(upload.path, op) for op in ops):
         raise not_found_error(upload.path)
     if entry is None or visible is None:
-        return _Original(None, None)
+        return _OriginalDocument(None, None)
     base = upload.conditions.base
     if base is None:
-        return _Original(entry, visible.winner if visible.is_live else None)
+        return _OriginalDocument(entry, visible.winner if visible.is_live else None)
     if not base:
-        return _Original(entry, None)
+        return _OriginalDocument(entry, None)
     known = [version for version in entry.versions if covers(base, version.dot)]
     if not known:
         raise PreconditionError(
@@ -152,7 +152,7 @@ def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Or
             " nothing was changed, read it again"
         )
     edited = visible_versions(Entry(tuple(known))).winner
-    return _Original(entry, None if edited.deleted else edited)
+    return _OriginalDocument(entry, None if edited.deleted else edited)
 
 
 def _check_document(path: TreePath, version: Version) -> None:
@@ -192,7 +192,7 @@ def _patch_and_store(
 
 
 def _operation(
-    upload: UploadRequest, old: _Original, content: Content, access: Access
+    upload: UploadRequest, old: _OriginalDocument, content: Content, access: Access
 ) -> Callable[[Draft], tuple[Version, Entry]]:
     kind = _JSON if old.version is None else old.version.media_type
 
