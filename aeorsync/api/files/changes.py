@@ -165,7 +165,7 @@ async def move_or_patch(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     """Move an entry, or apply a merge patch to a JSON document."""
     headers = call.headers()
     if json_patch.content_type(headers) == json_patch.MERGE_PATCH_TYPE:
-        return await json_patch.merge(call)
+        return await json_patch.apply_merge_patch(call)
     path, is_folder = call.path, call.raw_path.endswith("/")
     permissions.require(call, path, Op.UPDATE)
     conditions = etag_headers.write_conditions(call.node, path, headers)

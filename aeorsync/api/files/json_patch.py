@@ -72,7 +72,7 @@ class _OriginalDocument:
     version: Version | None  # the version to patch; None if the patch creates the document
 
 
-async def merge(call: Call) -> Json[FileReply]:
+async def apply_merge_patch(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
     upload = UploadRequest.read(call, call.headers())
     depth = Query.from_call(call).integer("depth", _MIN_DEPTH, ALL)
