@@ -94,7 +94,7 @@ async def _try_merge(
 ) -> Json[FileReply]:
     old = await bridge.run(_find_original, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
-        content = await _merged(call, upload, old, memory, patch, depth)
+        content = await _store_merged_document(call, upload, old, memory, patch, depth)
     operation = _operation(upload, old, content, call.caller.access)
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
     return await call.commit(
@@ -103,7 +103,7 @@ async def _try_merge(
     )
 
 
-async def _merged(
+async def _store_merged_document(
     call: Call,
     upload: UploadRequest,
     old: _OriginalDocument,
