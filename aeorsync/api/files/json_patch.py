@@ -116,7 +116,7 @@ async def _store_merged_document(
         _check_document(upload.path, old.version)
         # Reserve memory for the original and the patched document.
         memory.reserve(_COPIES_IN_MEMORY * old.version.content.size)
-        document = await with_recovery(node, _read, node.tree, old.version.content)
+        document = await with_recovery(node, _read_document, node.tree, old.version.content)
     work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (
         call.run_queued(work) if len(patch) + len(document or b"") > _MAX_UNQUEUED_BYTES else bridge.run(work)
@@ -165,7 +165,7 @@ def _check_document(path: TreePath, version: Version) -> None:
         raise TooLargeError(f"{path} is over {limits.MAX_PATCH} bytes; PUT it as a whole")
 
 
-def _read(tree: Revision, content: Content) -> bytes:
+def _read_document(tree: Revision, content: Content) -> bytes:
     return b"".join(tree.read(content))
 
 
