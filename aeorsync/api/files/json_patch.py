@@ -95,7 +95,7 @@ async def _try_merge(
     old = await bridge.run(_find_original, call.node.tree, upload, call.caller.access)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         content = await _store_merged_document(call, upload, old, memory, patch, depth)
-    operation = _operation(upload, old, content, call.caller.access)
+    operation = _write_operation(upload, old, content, call.caller.access)
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
     return await call.commit(
         lambda by: call.node.tree.commit(operation, by),
@@ -191,7 +191,7 @@ def _patch_and_store(
     return repository.store_small(merged, is_ours=False)
 
 
-def _operation(
+def _write_operation(
     upload: UploadRequest, old: _OriginalDocument, content: Content, access: Access
 ) -> Callable[[Draft], tuple[Version, Entry]]:
     kind = _JSON if old.version is None else old.version.media_type
