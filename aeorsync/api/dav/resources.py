@@ -25,7 +25,7 @@ from typing import Final
 from urllib.parse import quote
 
 from aeorsync.api.files import resolve
-from aeorsync.api.files.listing import HIDDEN, is_listed
+from aeorsync.api.files.listing import HIDDEN_PREFIX, is_listed
 from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.request.etag_headers import Validators
 from aeorsync.core import paths
@@ -226,14 +226,14 @@ def inside(
             continue
         yield (
             row.path,
-            None if row.path.startswith(HIDDEN) else _visible_resource(view, row, access),
+            None if row.path.startswith(HIDDEN_PREFIX) else _visible_resource(view, row, access),
         )
         if is_deep and _is_entered(view, row.path, access):
             levels.append(view.children(row.path))
 
 
 def _is_entered(view: View, path: TreePath, access: Access) -> bool:
-    return view.has_inside(to_key(path)) and access.may_enter(path) and not path.startswith(HIDDEN)
+    return view.has_inside(to_key(path)) and access.may_enter(path) and not path.startswith(HIDDEN_PREFIX)
 
 
 def _visible_resource(

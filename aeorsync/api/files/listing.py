@@ -52,7 +52,7 @@ from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import NS_PER_MS
 from aeorsync.wire.limits import MAX_DEPTH, MIB
 
-HIDDEN = "/.aeordb-"
+HIDDEN_PREFIX = "/.aeordb-"
 """Names at the root with this prefix are not listed."""
 SHORT = 1000
 """Maximum number of rows sorted immediately in memory. Larger folders use `LongListing`."""
@@ -357,7 +357,7 @@ def parse_glob(text: str) -> Glob:
 
 def is_selected(path: TreePath, glob: Glob | None) -> bool:
     """Whether a path is not hidden and the glob, if any, matches the path or its name."""
-    if path.startswith(HIDDEN):
+    if path.startswith(HIDDEN_PREFIX):
         return False
     if glob is None:
         return True

@@ -36,7 +36,7 @@ from starlette.responses import Response, StreamingResponse
 
 from aeorsync.api.bodies.sending import BlockingFileReader, stream_in_threads
 from aeorsync.api.files import resolve
-from aeorsync.api.files.listing import HIDDEN
+from aeorsync.api.files.listing import HIDDEN_PREFIX
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Caller
@@ -125,7 +125,7 @@ class _Plan:
     def add(self, path: TreePath, top: str) -> None:
         """Add the entry at a path, and everything below it, under the name ``top``."""
         found = resolve.find(self.view, path, follow=False, access=self.caller.access)
-        if path.startswith(HIDDEN):
+        if path.startswith(HIDDEN_PREFIX):
             raise not_found_error(path)
         data = None if found.entry is None else encode_entry(found.entry)
         if found.visible is not None and found.kind != Kind.DIRECTORY:
@@ -146,7 +146,7 @@ class _Plan:
             version = visible_versions(decode_entry(data)).winner
             is_folder = version.kind == Kind.DIRECTORY
             below = below if is_folder else key + b"\0"
-            if path.startswith(HIDDEN) or not self._shows(path, is_folder=is_folder):
+            if path.startswith(HIDDEN_PREFIX) or not self._shows(path, is_folder=is_folder):
                 continue
             if self.shared is not None and is_withheld(self.view, self.shared, path, version):
                 continue

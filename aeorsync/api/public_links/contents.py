@@ -21,7 +21,7 @@ from starlette.responses import Response
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, build_read_response
-from aeorsync.api.files.listing import HIDDEN, Options
+from aeorsync.api.files.listing import HIDDEN_PREFIX, Options
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, not_shared_error
@@ -169,12 +169,12 @@ def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEnt
     except AeorError:
         return None
     version = None if found.visible is None else found.visible.winner
-    is_hidden = path.startswith(HIDDEN) or _is_hidden(view, visit, found.path, version)
+    is_hidden = path.startswith(HIDDEN_PREFIX) or _is_hidden(view, visit, found.path, version)
     return None if is_hidden else found
 
 
 def _is_hidden(view: View, visit: Visit, path: TreePath, version: Version | None) -> bool:
-    return path.startswith(HIDDEN) or is_withheld(view, visit.link.path, path, version)
+    return path.startswith(HIDDEN_PREFIX) or is_withheld(view, visit.link.path, path, version)
 
 
 def _visible_item(

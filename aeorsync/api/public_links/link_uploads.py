@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.files.listing import HIDDEN
+from aeorsync.api.files.listing import HIDDEN_PREFIX
 from aeorsync.api.files.uploads import CHECKSUMS, MTIME_FIELD, UploadBody, check_body, receive_file
 from aeorsync.api.public_links.visits import (
     AUTH_HEADERS,
@@ -89,7 +89,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
         raise DeniedError("this link does not accept uploads")
     if not link_visit.below or call.raw_path.endswith("/"):
         raise BadRequestError("specify a file name: curl -T FILE LINK/")
-    if link_visit.path.startswith(HIDDEN):
+    if link_visit.path.startswith(HIDDEN_PREFIX):
         raise BadRequestError("this name is reserved for the node")
     if link_visit.path[len(link_visit.link.path) :].strip("/").count("/") > MAX_DEPTH:
         raise BadRequestError(
