@@ -54,7 +54,7 @@ from aeorsync.wire.limits import MAX_DEPTH, MIB
 
 HIDDEN_PREFIX = "/.aeordb-"
 """Names at the root with this prefix are not listed."""
-SHORT = 1000
+MAX_INLINE_ROWS = 1000
 """Maximum number of rows sorted immediately in memory. Larger folders use `LongListing`."""
 _NUMBERS = {
     "size": "content.size",
@@ -256,7 +256,7 @@ def list_folder(
 ) -> Response:
     """Return one page of a folder, filtered by the caller's permissions. Blocking.
 
-    If there are more than `SHORT` rows to read, they are read when the response is sent.
+    If there are more than `MAX_INLINE_ROWS` rows to read, they are read when the response is sent.
     """
 
     def select_rows(view: View, rows: Iterator[Child]) -> Iterator[Child]:
@@ -277,9 +277,9 @@ def list_folder(
             part, last = paging.take_page(rows, lambda row: _relative_path(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
-        return page_response(node, view, page, paging.limit + SHORT, (memory, access))
+        return page_response(node, view, page, paging.limit + MAX_INLINE_ROWS, (memory, access))
     order = Order(options.sort, options.is_descending, options.limit, options.offset)
-    with node.limits.walks.inline_row_limit(memory.owner, access, SHORT) as max_rows:
+    with node.limits.walks.inline_row_limit(memory.owner, access, MAX_INLINE_ROWS) as max_rows:
         # A search may read far more rows than it finds.
         found = [] if options.name else list(islice(_rows(view, folder, options), max_rows + 1))
         if options.name or len(found) > max_rows:

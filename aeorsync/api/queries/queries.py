@@ -21,7 +21,7 @@ from typing import Final
 from starlette.responses import Response
 
 from aeorsync.api.files import resolve
-from aeorsync.api.files.listing import SHORT, item_of
+from aeorsync.api.files.listing import MAX_INLINE_ROWS, item_of
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import (
@@ -208,7 +208,7 @@ def _page_by_name(
         return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:
-        return page_response(node, view, make, page.limit + SHORT, (share, question.access))
+        return page_response(node, view, make, page.limit + MAX_INLINE_ROWS, (share, question.access))
 
 
 def _sorted_page(

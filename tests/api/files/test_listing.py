@@ -228,7 +228,7 @@ def many(call: Browser, monkeypatch: pytest.MonkeyPatch) -> Browser:
         name = f"{'inner/' * (at % 7 == 0)}{'aBcDé'[at % 5]}{at * 7919 % 61:02d}"
         put(call, f"/d/{name}", b"x" * (at * 31 % 6))
     call("POST", "/files/mkdir", json={"path": "/d/Empty"})
-    monkeypatch.setattr(listing, "SHORT", 3)
+    monkeypatch.setattr(listing, "MAX_INLINE_ROWS", 3)
     return call
 
 
@@ -243,7 +243,7 @@ def test_long_listing_matches_a_short_listing(
     def answers() -> dict[str, bytes]:
         return {query: many("GET", f"/files/d?{query}").content for query in queries}
 
-    monkeypatch.setattr(listing, "SHORT", 1000)
+    monkeypatch.setattr(listing, "MAX_INLINE_ROWS", 1000)
     short = answers()
     for name, small in (("SHORT", 3), ("_SPARE", 2), ("_ROWS", 4)):
         monkeypatch.setattr(listing, name, small)

@@ -163,7 +163,7 @@ def test_a_key_finds_what_it_may_list_and_read(call: Browser) -> None:
 def test_long_walk_is_subject_to_the_concurrency_limit(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(queries, "SHORT", 3)
+    monkeypatch.setattr(queries, "MAX_INLINE_ROWS", 3)
     fill(call, {f"/{number}": number for number in range(10)})
     turns = []
     run = call.here.node.limits.walks.run

@@ -91,7 +91,7 @@ def test_pages_respect_globs_and_key_rules(call: Browser, monkeypatch: pytest.Mo
     texts = [f"/d/{at:02d}.txt" for at in range(0, 60, 9)]
     mine = [f"/d/{at:02d}.jpg" for at in range(5, 60, 10) if at % 9]
     for most in (1000, 3):
-        monkeypatch.setattr(listing, "SHORT", most)
+        monkeypatch.setattr(listing, "MAX_INLINE_ROWS", most)
         assert paths(call, "/files/d", limit=2, glob="*.txt") == texts
         assert paths(call, "/files/d", limit=2, token=token) == mine
 
