@@ -56,13 +56,13 @@ HIDDEN_PREFIX = "/.aeordb-"
 """Names at the root with this prefix are not listed."""
 MAX_INLINE_ROWS = 1000
 """Maximum number of rows sorted immediately in memory. Larger folders use `LongListing`."""
-_NUMBERS = {
+_NUMERIC_SORT_FIELDS = {
     "size": "content.size",
     "mtime": "mtime",
     "created_at": "created",
     "updated_at": "updated",
 }
-_SORTS = ("name", *_NUMBERS)
+_SORTS = ("name", *_NUMERIC_SORT_FIELDS)
 _ORDERS = ("asc", "desc")
 _SORTING = ("sort", "order", "offset")
 _BEHIND = b"\0\xff"
@@ -446,7 +446,7 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
 
     if sort == "name":
         return by_name
-    number = attrgetter(_NUMBERS[sort])
+    number = attrgetter(_NUMERIC_SORT_FIELDS[sort])
 
     def by_number(row: Child) -> bytes:
         value: int = 0 if row.version is None else number(row.version)
