@@ -64,7 +64,7 @@ _NUMERIC_SORT_FIELDS = {
 }
 _SORTS = ("name", *_NUMERIC_SORT_FIELDS)
 _ORDERS = ("asc", "desc")
-_SORTING = ("sort", "order", "offset")
+_SORT_PARAMETERS = ("sort", "order", "offset")
 _BEHIND = b"\0\xff"
 """Appended to a folder's key, this sorts after all keys in it. No name starts with it."""
 
@@ -232,7 +232,7 @@ class Options:
         if name and query.text("depth"):
             raise BadRequestError("name searches at every depth: omit depth")
         paging = None if query.text("after") is None else Paging.read(query)
-        if paging is not None and any(map(query.text, _SORTING)):
+        if paging is not None and any(map(query.text, _SORT_PARAMETERS)):
             raise BadRequestError("after paginates by name: omit sort, order and offset")
         return cls(
             depth=min(query.integer("depth", -1) or 0, MAX_DEPTH),
