@@ -21,7 +21,7 @@ from aeorsync.api.bodies.sending import (
     with_recovery,
 )
 from aeorsync.api.files import resolve
-from aeorsync.api.files.listing import PARAMETERS, Options, list_folder
+from aeorsync.api.files.listing import LISTING_PARAMETERS, Options, list_folder
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.past_versions import missing_chunks
 from aeorsync.api.request import etag_headers
@@ -83,7 +83,7 @@ _QUERY_PARAMETERS = (
     SNAPSHOT,
     FORK,
     Parameter("nofollow", {"type": "boolean"}, "Return a symlink itself instead of its target."),
-    *PARAMETERS,
+    *LISTING_PARAMETERS,
 )
 _NUMBER, _TEXT = {"type": "integer"}, {"type": "string"}
 _TYPE_HEADER = Parameter(

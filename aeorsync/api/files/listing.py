@@ -68,7 +68,7 @@ _SORT_PARAMETERS = ("sort", "order", "offset")
 _AFTER_SUBTREE_SUFFIX = b"\0\xff"
 """Appended to a folder's key, this sorts after all keys in it. No name starts with it."""
 
-PARAMETERS = (
+LISTING_PARAMETERS = (
     AFTER,
     Parameter(
         "depth",
