@@ -103,7 +103,7 @@ LISTING_PARAMETERS = (
 MAX_WORDS: Final = 16
 
 
-HOLD_S: Final = 30.0
+VIEW_HOLD_S: Final = 30.0
 MAX_KEYS: Final = 128 * MIB
 """Maximum total size of a listing's sort keys in bytes: about a million names."""
 _KEY_COST: Final = 48
@@ -464,7 +464,7 @@ class LongListing(Response):
     rows of the page are then read again in batches and sent.
 
     The client sees the folder as it was when the walk began. If sending takes longer than
-    `HOLD_S`, the remaining rows are sent in their current state, and deleted rows are omitted.
+    `VIEW_HOLD_S`, the remaining rows are sent in their current state, and deleted rows are omitted.
 
     ``cache_key`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
     yields all rows, and blocks.
@@ -589,7 +589,7 @@ class _SortKeys:
 
 
 class _HeldView:
-    """Provides the tree as it was when the listing began, or the current tree after `HOLD_S`."""
+    """Provides the tree as it was when the listing began, or the current tree after `VIEW_HOLD_S`."""
 
     def __init__(self, tree: Revision) -> None:
         self._tree = tree
@@ -599,7 +599,7 @@ class _HeldView:
     def begin(self) -> View:
         """Open the tree as it is now. Blocking."""
         view = self._view = self._tree.view()
-        self._until = _now() + HOLD_S
+        self._until = _now() + VIEW_HOLD_S
         return view
 
     @contextmanager

@@ -289,7 +289,7 @@ def test_a_folder_is_sorted_once_for_all_its_pages_while_nothing_in_it_changes(
 def test_listing_uses_the_current_tree_once_its_view_has_expired(
     many: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(listing, "HOLD_S", -1.0)
+    monkeypatch.setattr(listing, "VIEW_HOLD_S", -1.0)
     many("DELETE", "/files/d/B50")
     told = many.json("GET", "/files/d")
     assert len(told["items"]) == told["total"] == 13
@@ -299,7 +299,7 @@ def test_listing_uses_the_current_tree_once_its_view_has_expired(
 def test_a_long_listing_of_a_snapshot_shows_the_snapshot(
     many: Browser, monkeypatch: pytest.MonkeyPatch, hold_s: float
 ) -> None:
-    monkeypatch.setattr(listing, "HOLD_S", hold_s)
+    monkeypatch.setattr(listing, "VIEW_HOLD_S", hold_s)
     before = listed(many, "/d")
     snapshot(many, "s")
     many("DELETE", "/files/d/B50")
