@@ -104,7 +104,7 @@ MAX_WORDS: Final = 16
 
 
 VIEW_HOLD_S: Final = 30.0
-MAX_KEYS: Final = 128 * MIB
+MAX_SORT_KEY_BYTES: Final = 128 * MIB
 """Maximum total size of a listing's sort keys in bytes: about a million names."""
 _KEY_COST: Final = 48
 _SPARE: Final = 4096
@@ -576,7 +576,7 @@ class _SortKeys:
             self._truncate(self.order.stop)
             if self.size < self._reserved:
                 return
-        if self._reserved + MIB > MAX_KEYS:
+        if self._reserved + MIB > MAX_SORT_KEY_BYTES:
             text = "the folder has too many names for one listing; request a page with limit"
             raise TooLargeError(text)
         self.share.reserve(MIB)

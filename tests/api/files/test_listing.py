@@ -313,12 +313,12 @@ def test_listing_releases_memory_and_pins_when_sent_or_refused(
     left = node.limits.budget.available
     assert many.status("GET", "/files/d") == 200
     assert node.limits.budget.available == left
-    monkeypatch.setattr(listing, "MAX_KEYS", 10)
+    monkeypatch.setattr(listing, "MAX_SORT_KEY_BYTES", 10)
     assert many.status("GET", "/files/d") == 413
     node.limits.budget.available = 1000
     assert many.status("GET", "/files/d") == 429
     assert node.limits.budget.available == 1000
     node.limits.budget.available = left
-    monkeypatch.setattr(listing, "MAX_KEYS", MIB)
+    monkeypatch.setattr(listing, "MAX_SORT_KEY_BYTES", MIB)
     assert many.status("GET", "/files/d") == 200
     assert node.repository.store.pins.oldest() is None
