@@ -107,7 +107,7 @@ VIEW_HOLD_S: Final = 30.0
 MAX_SORT_KEY_BYTES: Final = 128 * MIB
 """Maximum total size of a listing's sort keys in bytes: about a million names."""
 _KEY_COST: Final = 48
-_SPARE: Final = 4096
+_SPARE_KEYS: Final = 4096
 _ROWS: Final = 256
 _SENDING: Final = 3 * MIB
 _SIGN: Final = 1 << 63
@@ -561,7 +561,7 @@ class _SortKeys:
         if self.size >= self._reserved:
             self._reserve_memory()
         stop = self.order.stop
-        if self._is_partial and stop is not None and len(self.kept) > 2 * stop + _SPARE:
+        if self._is_partial and stop is not None and len(self.kept) > 2 * stop + _SPARE_KEYS:
             self._truncate(stop)
 
     def sort(self) -> None:
