@@ -108,7 +108,7 @@ MAX_SORT_KEY_BYTES: Final = 128 * MIB
 """Maximum total size of a listing's sort keys in bytes: about a million names."""
 _KEY_COST: Final = 48
 _SPARE_KEYS: Final = 4096
-_ROWS: Final = 256
+_ROWS_PER_BATCH: Final = 256
 _SENDING: Final = 3 * MIB
 _SIGN: Final = 1 << 63
 
@@ -531,9 +531,9 @@ class LongListing(Response):
         order, skip = self._order, 0 if self._order.sort == "name" else 9
         yield b'{"items":['
         before = b""
-        for at in range(0, len(page), _ROWS):
+        for at in range(0, len(page), _ROWS_PER_BATCH):
             with held.now() as view:
-                found = (_row(view, key, skip) for key in page[at : at + _ROWS])
+                found = (_row(view, key, skip) for key in page[at : at + _ROWS_PER_BATCH])
                 part = b",".join(_encode(self._item(row)) for row in found if row is not None)
             if part:
                 yield before + part
