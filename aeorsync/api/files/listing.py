@@ -109,7 +109,7 @@ MAX_SORT_KEY_BYTES: Final = 128 * MIB
 _KEY_COST: Final = 48
 _SPARE_KEYS: Final = 4096
 _ROWS_PER_BATCH: Final = 256
-_SENDING: Final = 3 * MIB
+_SEND_BUFFER_BYTES: Final = 3 * MIB
 _SIGN: Final = 1 << 63
 
 _encode = msgspec.json.Encoder().encode
@@ -489,7 +489,7 @@ class LongListing(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Collect the sort keys, then send the page."""
-        self._memory.reserve(_SENDING)
+        self._memory.reserve(_SEND_BUFFER_BYTES)
         # A cancelled walk may already have opened its view.
         with closing(_HeldView(self._node.tree)) as held:
             gather = partial(self._collect_page_keys, held)
