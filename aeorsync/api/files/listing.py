@@ -110,7 +110,7 @@ _KEY_COST: Final = 48
 _SPARE_KEYS: Final = 4096
 _ROWS_PER_BATCH: Final = 256
 _SEND_BUFFER_BYTES: Final = 3 * MIB
-_SIGN: Final = 1 << 63
+_SIGN_OFFSET: Final = 1 << 63
 
 _encode = msgspec.json.Encoder().encode
 _now = SystemClock().monotonic
@@ -450,7 +450,7 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
 
     def by_number(row: Child) -> bytes:
         value: int = 0 if row.version is None else number(row.version)
-        return (value + _SIGN).to_bytes(9, "big") + by_name(row)
+        return (value + _SIGN_OFFSET).to_bytes(9, "big") + by_name(row)
 
     return by_number
 
