@@ -21,7 +21,7 @@ from aeorsync.api.bodies.sending import (
     with_recovery,
 )
 from aeorsync.api.files import resolve
-from aeorsync.api.files.listing import LISTING_PARAMETERS, Options, list_folder
+from aeorsync.api.files.listing import LISTING_PARAMETERS, ListingOptions, list_folder
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.past_versions import missing_chunks
 from aeorsync.api.request import etag_headers
@@ -73,7 +73,7 @@ _UPDATED_HEADERS = (b"x-aeordb-updated", b"x-aeordb-updated-at")
 
 RawHeaders = list[tuple[bytes, bytes]]
 
-_DEFAULT_OPTIONS = Options.read(Query(b""))
+_DEFAULT_OPTIONS = ListingOptions.read(Query(b""))
 _QUERY_PARAMETERS = (
     Parameter(
         "version",
@@ -126,7 +126,7 @@ class ReadRequest:
     is_folder: bool  # whether the path ended in a slash, so that it must be a folder
     follow: bool  # whether to follow symlinks
     version: str | None  # id of one version; None for the current one
-    options: Options  # the listing parameters, used if the path is a folder
+    options: ListingOptions  # the listing parameters, used if the path is a folder
     headers: etag_headers.Headers
     is_head: bool
     access: rules.Access
@@ -143,7 +143,7 @@ class ReadRequest:
             is_folder=raw_path.endswith("/"),
             follow=not query.flag("nofollow"),
             version=_version_id(query),
-            options=Options.read(query) if raw else _DEFAULT_OPTIONS,
+            options=ListingOptions.read(query) if raw else _DEFAULT_OPTIONS,
             headers=dict(scope["headers"]),
             is_head=scope["method"] == "HEAD",
             access=call.caller.access,

@@ -202,7 +202,7 @@ def _matches_pattern(name: str, parts: list[str]) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class ListingOptions:
     """The parameters of a listing."""
 
     depth: int
@@ -223,7 +223,7 @@ class Options:
         return blake3(repr(choice).encode()).digest()
 
     @classmethod
-    def read(cls, query: Query) -> "Options":
+    def read(cls, query: Query) -> "ListingOptions":
         """Read the parameters."""
         glob, name = query.text("glob"), query.text("name")
         words = query.text("words")
@@ -250,7 +250,7 @@ def list_folder(
     node: Node,
     view: View,
     folder: TreePath,
-    options: Options,
+    options: ListingOptions,
     access: Access,
     memory: MemoryReservation,
 ) -> Response:
@@ -315,7 +315,7 @@ def _relative_path(folder: TreePath, path: TreePath) -> str:
 
 
 def _rows(
-    view: View, folder: TreePath, options: Options, start: bytes = b"", max_rows: int | None = None
+    view: View, folder: TreePath, options: ListingOptions, start: bytes = b"", max_rows: int | None = None
 ) -> Iterator[Child]:
     """Yield the rows after a key in tree order, up to ``max_rows`` (`limit_rows`)."""
     if options.name is not None:

@@ -21,7 +21,7 @@ from starlette.responses import Response
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, build_read_response
-from aeorsync.api.files.listing import HIDDEN_PREFIX, Options
+from aeorsync.api.files.listing import HIDDEN_PREFIX, ListingOptions
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.zip_download import archive
 from aeorsync.api.public_links.visits import Visit, count_download, not_shared_error
@@ -266,7 +266,7 @@ async def send_contents(visit: Visit) -> Response:
         is_folder=False,
         follow=True,
         version=None,
-        options=Options.read(Query(b"")),
+        options=ListingOptions.read(Query(b"")),
         headers=headers,
         is_head=is_head,
         access=call.caller.access,
