@@ -270,7 +270,7 @@ def list_folder(
 
     paging = options.paging
     if paging is not None:
-        start = _start(folder, paging.after)
+        start = _page_start_key(folder, paging.after)
 
         def page(view: View, max_rows: int | None = None) -> Listing:
             rows = select_rows(view, _rows(view, folder, options, start, max_rows))
@@ -300,7 +300,7 @@ def list_folder(
     )
 
 
-def _start(folder: TreePath, after: str) -> bytes:
+def _page_start_key(folder: TreePath, after: str) -> bytes:
     """Return the key after which a page starts, or empty bytes for the first page."""
     if after.startswith("/"):
         if not paths.is_inside(TreePath(after), folder):
