@@ -273,7 +273,7 @@ def list_folder(
         start = _page_start_key(folder, paging.after)
 
         def page(view: View, max_rows: int | None = None) -> Listing:
-            rows = select_rows(view, _rows(view, folder, options, start, max_rows))
+            rows = select_rows(view, _walk_rows(view, folder, options, start, max_rows))
             part, last = paging.take_page(rows, lambda row: _relative_path(folder, row.path))
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
@@ -281,12 +281,12 @@ def list_folder(
     order = Order(options.sort, options.is_descending, options.limit, options.offset)
     with node.limits.walks.inline_row_limit(memory.owner, access, MAX_INLINE_ROWS) as max_rows:
         # A search may read far more rows than it finds.
-        found = [] if options.name else list(islice(_rows(view, folder, options), max_rows + 1))
+        found = [] if options.name else list(islice(_walk_rows(view, folder, options), max_rows + 1))
         if options.name or len(found) > max_rows:
             return LongListing(
                 node,
                 lambda view: options.digest + access.digest + view.mark(folder),
-                lambda view: select_rows(view, _rows(view, folder, options)),
+                lambda view: select_rows(view, _walk_rows(view, folder, options)),
                 order,
                 item,
                 memory,
@@ -314,7 +314,7 @@ def _relative_path(folder: TreePath, path: TreePath) -> str:
     return path.removeprefix(folder).removeprefix("/")
 
 
-def _rows(
+def _walk_rows(
     view: View, folder: TreePath, options: ListingOptions, start: bytes = b"", max_rows: int | None = None
 ) -> Iterator[Child]:
     """Yield the rows after a key in tree order, up to ``max_rows`` (`limit_rows`)."""
