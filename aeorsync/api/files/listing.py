@@ -325,11 +325,11 @@ def _walk_rows(
         if is_in_store(view, folder):
             return found
         return (row for row in found if not is_in_store(view, row.path))  # encrypted names
-    rows = _rows_to(view, folder, options.depth, start)
+    rows = _rows_to_depth(view, folder, options.depth, start)
     return rows if max_rows is None else limit_rows(rows, max_rows)
 
 
-def _rows_to(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator[Child]:
+def _rows_to_depth(view: View, folder: TreePath, depth: int, start: bytes) -> Iterator[Child]:
     """Yield the rows down to a depth."""
     if depth == 0:
         yield from view.children(folder, after=start)
