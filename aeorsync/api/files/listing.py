@@ -266,7 +266,7 @@ def list_folder(
                 yield row
 
     def item(row: Child) -> Item:
-        return item_of(node, row, access)
+        return listing_item(node, row, access)
 
     paging = options.paging
     if paging is not None:
@@ -373,7 +373,7 @@ def is_listed(view: View, row: Child, access: Access) -> bool:
     return row.entry is not None or permissions.has_visible_entry(access, view, row.path)
 
 
-def item_of(node: Node, row: Child, access: Access) -> Item:
+def listing_item(node: Node, row: Child, access: Access) -> Item:
     """Return the listing item for an entry."""
     version = row.version
     flags = UNSET if access.is_everything else permissions.listed_flags(access, row.path, row.kind)

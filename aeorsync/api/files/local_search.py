@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.api.files.listing import item_of
+from aeorsync.api.files.listing import listing_item
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.replies import Item
@@ -183,5 +183,5 @@ def current_item(node: Node, view: View, path: TreePath, access: Access) -> Item
     return (
         None
         if entry is None
-        else item_of(node, Child(path, entry, visible_versions(entry)), access)
+        else listing_item(node, Child(path, entry, visible_versions(entry)), access)
     )

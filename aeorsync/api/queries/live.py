@@ -37,7 +37,7 @@ from blake3 import blake3
 from starlette.responses import Response
 
 from aeorsync.api.file_events import encode_envelope
-from aeorsync.api.files.listing import item_of
+from aeorsync.api.files.listing import listing_item
 from aeorsync.api.queries.matching import FileQuery
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
@@ -283,9 +283,9 @@ class _Client:
         )
         payload: object
         if now is not None:
-            payload = item_of(self._node, now, transition.after.question.access)
+            payload = listing_item(self._node, now, transition.after.question.access)
             kind = "enter" if was is None else "update"
-            if was and payload == item_of(self._node, was, transition.before.question.access):
+            if was and payload == listing_item(self._node, was, transition.before.question.access):
                 return None
         elif was is not None:
             kind, payload = "leave", Left(was.path, was.kind)

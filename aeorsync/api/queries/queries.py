@@ -21,7 +21,7 @@ from typing import Final
 from starlette.responses import Response
 
 from aeorsync.api.files import resolve
-from aeorsync.api.files.listing import MAX_INLINE_ROWS, item_of
+from aeorsync.api.files.listing import MAX_INLINE_ROWS, listing_item
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import FACTS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import (
@@ -260,4 +260,4 @@ def _sorted_keys(
 
 
 def _items(node: Node, question: FileQuery, rows: list[Child]) -> list[Item]:
-    return [item_of(node, row, question.access) for row in rows]
+    return [listing_item(node, row, question.access) for row in rows]
