@@ -278,7 +278,7 @@ def list_folder(
             return Listing(items=list(map(item, part)), limit=paging.limit, next=last)
 
         return page_response(node, view, page, paging.limit + MAX_INLINE_ROWS, (memory, access))
-    order = Order(options.sort, options.is_descending, options.limit, options.offset)
+    order = SortOrder(options.sort, options.is_descending, options.limit, options.offset)
     with node.limits.walks.inline_row_limit(memory.owner, access, MAX_INLINE_ROWS) as max_rows:
         # A search may read far more rows than it finds.
         found = [] if options.name else list(islice(_walk_rows(view, folder, options), max_rows + 1))
@@ -424,7 +424,7 @@ def _implicit_folder_item(path: TreePath, flags: str | UnsetType) -> Item:
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class SortOrder:
     """The sort order and page bounds of a listing."""
 
     sort: str
@@ -475,7 +475,7 @@ class LongListing(Response):
         node: Node,
         cache_key: Callable[[View], bytes],
         rows: Callable[[View], Iterator[Child]],
-        order: Order,
+        order: SortOrder,
         item: Callable[[Child], Any],
         memory: MemoryReservation,
     ) -> None:
@@ -546,7 +546,7 @@ class LongListing(Response):
 class _SortKeys:
     """Sort keys of either folders or other rows: all, or those that can be on the page."""
 
-    order: Order
+    order: SortOrder
     share: MemoryReservation
     kept: list[bytes] = field(default_factory=list)
     count: int = 0
