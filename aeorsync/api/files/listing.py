@@ -55,7 +55,7 @@ from aeorsync.wire.limits import MAX_DEPTH, MIB
 HIDDEN_PREFIX = "/.aeordb-"
 """Names at the root with this prefix are not listed."""
 MAX_INLINE_ROWS = 1000
-"""Maximum number of rows sorted immediately in memory. Larger folders use `LongListing`."""
+"""Maximum number of rows sorted immediately in memory. Larger folders use `LargeFolderListing`."""
 _NUMERIC_SORT_FIELDS = {
     "size": "content.size",
     "mtime": "mtime",
@@ -283,7 +283,7 @@ def list_folder(
         # A search may read far more rows than it finds.
         found = [] if options.name else list(islice(_walk_rows(view, folder, options), max_rows + 1))
         if options.name or len(found) > max_rows:
-            return LongListing(
+            return LargeFolderListing(
                 node,
                 lambda view: options.digest + access.digest + view.mark(folder),
                 lambda view: select_rows(view, _walk_rows(view, folder, options)),
@@ -455,7 +455,7 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
     return by_number
 
 
-class LongListing(Response):
+class LargeFolderListing(Response):
     """Lists a large folder in bounded memory, without delaying other requests.
 
     The listing waits for a walk slot, walks the folder once, and keeps only a sort key for each
