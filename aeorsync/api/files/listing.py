@@ -533,7 +533,7 @@ class LargeFolderListing(Response):
         before = b""
         for at in range(0, len(page), _ROWS_PER_BATCH):
             with held.now() as view:
-                found = (_row(view, key, skip) for key in page[at : at + _ROWS_PER_BATCH])
+                found = (_row_for_sort_key(view, key, skip) for key in page[at : at + _ROWS_PER_BATCH])
                 part = b",".join(_encode(self._item(row)) for row in found if row is not None)
             if part:
                 yield before + part
@@ -620,7 +620,7 @@ class _HeldView:
             view.close()
 
 
-def _row(view: View, key: bytes, skip: int) -> Child | None:
+def _row_for_sort_key(view: View, key: bytes, skip: int) -> Child | None:
     """Return a row by its sort key; None if it was deleted."""
     path = TreePath(key[skip:].partition(b"\0")[2].decode())
     data = view.live_data(to_key(path))
