@@ -40,7 +40,7 @@ from aeorsync.storage.tree.private_folders import is_in_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.answers import Unanswered
 
-MAX_FOUND: Final = 100
+MAX_RESULTS: Final = 100
 """Maximum number of results per page."""
 
 

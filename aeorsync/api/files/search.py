@@ -17,7 +17,7 @@ import msgspec
 from aeorsync.api.cluster.members import admit_caller, scope_of_caller
 from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.files.local_search import (
-    MAX_FOUND,
+    MAX_RESULTS,
     Match,
     SearchReply,
     SearchRequest,
@@ -92,7 +92,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         ),
         Parameter(
             "limit",
-            {"type": "integer", "minimum": 1, "maximum": MAX_FOUND, "default": DEFAULT_LIMIT},
+            {"type": "integer", "minimum": 1, "maximum": MAX_RESULTS, "default": DEFAULT_LIMIT},
             "Maximum number of results.",
         ),
         Parameter(
@@ -126,7 +126,7 @@ async def search(call: Call) -> Json[SearchReply]:
         words=query.text("q") or "",
         folder=folder,
         looks=cast("SearchFields", query.choice("kind", SEARCH_FIELDS, "both")),
-        limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_FOUND),
+        limit=min(query.integer("limit", 1) or DEFAULT_LIMIT, MAX_RESULTS),
         access=call.caller.access,
     )
     parse_query(search_request.words)  # reject an invalid query before queuing
@@ -156,7 +156,7 @@ async def search_for_node(call: Call) -> Json[SearchReply]:
         words=request.q,
         folder=paths.parse(request.folder),
         looks=request.kind,
-        limit=min(max(1, request.limit), MAX_FOUND),
+        limit=min(max(1, request.limit), MAX_RESULTS),
         access=rules.Access((*own.layers, *peer_access.layers), peer_access.is_nobody),
     )
     await index.prepare()
