@@ -113,7 +113,7 @@ def search_locally(
     )
     if start is None:
         raise BadRequestError("after must be a value that this node returned as next")
-    page = index.read(partial(_page, node, request, request.index_query(node), start))
+    page = index.read(partial(_search_page, node, request, request.index_query(node), start))
     items, cursor = page or ([], None)
     return SearchReply(
         items=items,
@@ -146,7 +146,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
     return visible is not None and visible.winner.kind == Kind.DIRECTORY
 
 
-def _page(
+def _search_page(
     node: Node,
     request: SearchRequest,
     query: SearchQuery,
