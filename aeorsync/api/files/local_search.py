@@ -156,11 +156,11 @@ def _search_page(
     finder = Finder(index, query)
     found, cursor = finder.page(start, request.limit)
     with node.repository.view() as view:
-        matches = [_match(node, view, request.access, one, finder) for one in found]
+        matches = [_current_match(node, view, request.access, one, finder) for one in found]
     return [match for match in matches if match is not None], cursor
 
 
-def _match(
+def _current_match(
     node: Node, view: View, access: Access, found: SearchMatch, finder: Finder
 ) -> Match | None:
     """Return a result with its current entry, or None if it was deleted or has changed."""
