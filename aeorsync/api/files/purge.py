@@ -33,7 +33,7 @@ from aeorsync.storage.snapshots.earlier_paths import earlier_paths
 from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgeSurvey, survey
 from aeorsync.wire.conflicts import Author
 
-SILENT_MS: Final = 60_000
+REPORT_TIMEOUT_MS: Final = 60_000
 """A reachable node reports progress within this time, unless it runs an older version."""
 
 routes = Routes()
@@ -251,7 +251,7 @@ def _states(
 
 def _node_purge_state(node: Node, one: Purge, node_id: int, is_linked: bool) -> PurgingNode:  # noqa: FBT001
     left = one.left.get(node_id)
-    is_silent = left is None and node.wall.now_ms() - one.written.updated > SILENT_MS
+    is_silent = left is None and node.wall.now_ms() - one.written.updated > REPORT_TIMEOUT_MS
     return PurgingNode(
         node_id=node_id,
         name=node.member.names().get(node_id),
