@@ -165,7 +165,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
         raise BadRequestError("path must name a file or folder; the root cannot be purged")
     repository = call.node.repository
     found = await bridge.run(survey, repository, path, old_versions=request.old_versions)
-    earlier = await bridge.run(_unpurged, call.node, path)
+    earlier = await bridge.run(_unpurged_earlier_paths, call.node, path)
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))
     if request.seen not in {None, mark_of(found.seen)}:
@@ -196,7 +196,7 @@ async def list_purges(call: Call) -> Json[PurgesReply]:
     return list_response(call, reply, lambda one: one.id)
 
 
-def _unpurged(node: Node, path: TreePath) -> list[UnpurgedPath]:
+def _unpurged_earlier_paths(node: Node, path: TreePath) -> list[UnpurgedPath]:
     with node.repository.view() as view:
         return [
             UnpurgedPath(one, is_in_use=view.sight(one) is not None or view.is_folder(one))
