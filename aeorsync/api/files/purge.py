@@ -192,7 +192,7 @@ async def list_purges(call: Call) -> Json[PurgesReply]:
     node = call.node
     members = await node.member.roster.present()
     filtered = (await node.member.guarantees.voters()).filtered
-    reply = await bridge.run(_states, node, members | {node.member.node_id}, filtered)
+    reply = await bridge.run(_purge_states, node, members | {node.member.node_id}, filtered)
     return list_response(call, reply, lambda one: one.id)
 
 
@@ -220,7 +220,7 @@ def _build_purge_reply(
     )
 
 
-def _states(
+def _purge_states(
     node: Node, members: Collection[int], filtered: Mapping[int, Sequence[PeerScope]]
 ) -> PurgesReply:
     linked = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
