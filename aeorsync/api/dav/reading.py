@@ -122,7 +122,7 @@ def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:
     access = call.caller.access
     copy = find_copy(call.node.repository, view, path, access)
     if copy is None or not (access.may(path, Op.READ) and access.may(copy.original, Op.READ)):
-        return resolve.find(view, path, access=access)
+        return resolve.resolve_entry(view, path, access=access)
     return ResolvedEntry(path, path, None, Visible(copy.version))
 
 

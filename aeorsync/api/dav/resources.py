@@ -115,7 +115,7 @@ def _follow_to_folder(view: View, path: TreePath, access: Access) -> TreePath:
     if visible is None or visible.winner.kind != Kind.SYMLINK:
         return path
     try:
-        return resolve.find(view, path, folder=True, access=access).path
+        return resolve.resolve_entry(view, path, folder=True, access=access).path
     except (NotFoundError, BadRequestError):
         return path
 
@@ -248,7 +248,7 @@ def _visible_resource(
     if kind != Kind.SYMLINK:
         return Resource(row.path, row.path, version, kind == Kind.DIRECTORY, row.is_conflict)
     try:
-        found = resolve.find(view, row.path, access=access)
+        found = resolve.resolve_entry(view, row.path, access=access)
     except (NotFoundError, BadRequestError):
         return None
     target = None if found.visible is None else found.visible.winner

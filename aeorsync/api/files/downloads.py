@@ -319,7 +319,7 @@ def version_response(
 def _find_entry(view: View, request: ReadRequest) -> ResolvedEntry:
     """Return the entry at the path. For HEAD, a dangling symlink exists, as in listings."""
     find = partial(
-        resolve.find, view, request.path, folder=request.is_folder, access=request.access
+        resolve.resolve_entry, view, request.path, folder=request.is_folder, access=request.access
     )
     try:
         return find(follow=request.follow)

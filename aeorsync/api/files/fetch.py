@@ -326,7 +326,7 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
         bridge.raise_if_cancelled()
         visible = None
         with suppress(AeorError):  # planning reports the error
-            visible = resolve.find(view, paths.parse(item.path), access=caller.access).visible
+            visible = resolve.resolve_entry(view, paths.parse(item.path), access=caller.access).visible
         size = 0 if visible is None else visible.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
@@ -337,7 +337,7 @@ def _plan_item(
     view: View, tree: Revision, caller: Caller, item: FetchItem, scan_budget: _ScanBudget
 ) -> _PlannedItem:
     path = paths.parse(item.path)
-    found = resolve.find(view, path, access=caller.access)
+    found = resolve.resolve_entry(view, path, access=caller.access)
     if found.entry is None or found.visible is None or found.kind != Kind.FILE:
         raise NotFoundError(f"{path} is a folder, not a file")
     version = found.visible.winner

@@ -30,7 +30,7 @@ class ResolvedEntry:
         return Kind.DIRECTORY if self.visible is None else Kind(self.visible.winner.kind)
 
 
-def find(
+def resolve_entry(
     view: View,
     requested_path: TreePath,
     *,

@@ -18,7 +18,7 @@ from starlette.responses import Response
 
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files import downloads
-from aeorsync.api.files.resolve import find
+from aeorsync.api.files.resolve import resolve_entry
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import AFTER, Paging
 from aeorsync.api.request.parameters import Query
@@ -151,7 +151,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
 
 def _exists(node: Node, path: TreePath, access: rules.Access) -> bool:
     with node.repository.view() as view, suppress(NotFoundError):
-        find(view, path, follow=False, access=access)
+        resolve_entry(view, path, follow=False, access=access)
         return True
     return False
 

@@ -124,7 +124,7 @@ class _Plan:
 
     def add(self, path: TreePath, top: str) -> None:
         """Add the entry at a path, and everything below it, under the name ``top``."""
-        found = resolve.find(self.view, path, follow=False, access=self.caller.access)
+        found = resolve.resolve_entry(self.view, path, follow=False, access=self.caller.access)
         if path.startswith(HIDDEN_PREFIX):
             raise not_found_error(path)
         data = None if found.entry is None else encode_entry(found.entry)

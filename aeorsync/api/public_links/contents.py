@@ -165,7 +165,7 @@ def _find(view: View, visit: Visit) -> ResolvedEntry:
 def _resolve_if_exposed(view: View, visit: Visit, path: TreePath) -> ResolvedEntry | None:
     """Resolve a path. Return None if links must not expose it."""
     try:
-        found = resolve.find(view, path, access=visit.call.caller.access)
+        found = resolve.resolve_entry(view, path, access=visit.call.caller.access)
     except AeorError:
         return None
     version = None if found.visible is None else found.visible.winner

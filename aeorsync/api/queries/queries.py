@@ -116,7 +116,7 @@ def _folder(call: Call, text: str, *, is_known: bool) -> TreePath:
     path = paths.parse(text)
     with call.node.tree.view() as view:
         try:
-            return resolve.find(view, path, folder=True, access=call.caller.access).path
+            return resolve.resolve_entry(view, path, folder=True, access=call.caller.access).path
         except NotFoundError:
             if is_known:
                 return path
