@@ -54,7 +54,7 @@ DEFAULT_LIMIT: Final = 20
 """The page size if the client sets no limit."""
 PEER_TIMEOUT_S: Final = 5.0
 """Timeout for other nodes, in seconds."""
-_RANK: Final = 60
+_RANK_FUSION_CONSTANT: Final = 60
 """The constant of reciprocal rank fusion. A larger value gives the top ranks less weight."""
 
 routes = Routes()
@@ -254,7 +254,7 @@ def _merge_ranked_lists(lists: Sequence[Sequence[Match]]) -> list[Match]:
     for found in lists:
         for rank, match in enumerate(found, 1):
             path = match.entry.path
-            scores[path] = scores.get(path, 0) + 1 / (_RANK + rank)
+            scores[path] = scores.get(path, 0) + 1 / (_RANK_FUSION_CONSTANT + rank)
             first.setdefault(path, match)
     best = sorted(scores, key=lambda path: (-scores[path], path))
     return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
