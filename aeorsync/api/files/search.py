@@ -143,7 +143,7 @@ async def search(call: Call) -> Json[SearchReply]:
 
 
 @routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
-async def search_for_node(call: Call) -> Json[SearchReply]:
+async def search_for_peer(call: Call) -> Json[SearchReply]:
     """Search files on behalf of a client of another node."""
     await admit_caller(call)
     request = await call.body(NodeSearch)
