@@ -116,7 +116,7 @@ async def search(call: Call) -> Json[SearchReply]:
     treated as plain text.
     """
     permissions.require_login(call)
-    index = _index(call.node)
+    index = _require_search_index(call.node)
     query = Query.from_call(call)
     folder = paths.parse(query.text("in") or "/")
     permissions.require_folder_access(call, folder)
@@ -147,7 +147,7 @@ async def search_for_peer(call: Call) -> Json[SearchReply]:
     """Search files on behalf of a client of another node."""
     await admit_caller(call)
     request = await call.body(NodeSearch)
-    index = _index(call.node)
+    index = _require_search_index(call.node)
     peer_access = scope_of_caller(call).access
     own = rules.Access.of(
         [pair for rule in layer for pair in rule.items()] for layer in request.rules
@@ -165,7 +165,7 @@ async def search_for_peer(call: Call) -> Json[SearchReply]:
     )
 
 
-def _index(node: Node) -> Search:
+def _require_search_index(node: Node) -> Search:
     if node.search is None:
         raise NotFoundError("this node does not search: its setting search is off")
     return node.search
