@@ -121,7 +121,7 @@ async def search(call: Call) -> Json[SearchReply]:
     folder = paths.parse(query.text("in") or "/")
     permissions.require_folder_access(call, folder)
     if folder != paths.ROOT:
-        await bridge.run(_refuse_private, call.node, folder)
+        await bridge.run(_reject_private_folder, call.node, folder)
     search_request = SearchRequest(
         words=query.text("q") or "",
         folder=folder,
@@ -171,7 +171,7 @@ def _require_search_index(node: Node) -> Search:
     return node.search
 
 
-def _refuse_private(node: Node, folder: TreePath) -> None:
+def _reject_private_folder(node: Node, folder: TreePath) -> None:
     with node.repository.view() as view:
         if root := private_root(view, folder):
             raise BadRequestError(f"{root} is private: nodes cannot search it")
