@@ -214,7 +214,7 @@ async def _search_all_nodes(
         next=None,
         indexed=min(reply.indexed for reply in replies),
         unanswered=[
-            _unanswered(
+            _describe_unresponsive(
                 peer, reasons.get(peer.address, "it is not connected"), search_request.access
             )
             for peer in peers
@@ -223,7 +223,7 @@ async def _search_all_nodes(
     )
 
 
-def _unanswered(peer: PeerState, reason: str, access: rules.Access) -> Unanswered:
+def _describe_unresponsive(peer: PeerState, reason: str, access: rules.Access) -> Unanswered:
     """Describe a node that did not respond. A key with rules sees only its id."""
     if access.is_everything:
         return Unanswered(peer.node_id, peer.name or peer.label, reason)
