@@ -40,7 +40,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit.draft import Draft
 
-_FORBIDDEN = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_FORBIDDEN_CHARACTERS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 routes = Routes()
 
@@ -122,7 +122,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
 
 def check_target(path: TreePath, target: str) -> Content:
     """Validate a target and return the content of a symlink at ``path`` that points to it."""
-    if _FORBIDDEN.search(target):
+    if _FORBIDDEN_CHARACTERS.search(target):
         raise BadRequestError("target has control characters or is not Unicode text")
     data = target.encode()
     if not 1 <= len(data) <= MAX_TARGET:
