@@ -86,11 +86,11 @@ async def put(call: Call) -> Json[LinkReply]:
 async def get(call: Call) -> Json[LinkReply]:
     """Get a symlink without following it."""
     path = call.path
-    permissions.require(call, path, Op.READ, _no_symlink(path).message)
+    permissions.require(call, path, Op.READ, _no_symlink_error(path).message)
     entry = await bridge.run(_read_live_entry, call.node, path)
     version = None if entry is None else visible_versions(entry).winner
     if entry is None or version is None or version.kind != Kind.SYMLINK:
-        raise _no_symlink(path)
+        raise _no_symlink_error(path)
     return _reply(call.node, path, version, entry, 200)
 
 
@@ -105,13 +105,13 @@ async def get(call: Call) -> Json[LinkReply]:
 async def delete(call: Call) -> Json[DeletedReply]:
     """Delete a symlink, but not its target."""
     path = call.path
-    permissions.require(call, path, Op.DELETE, _no_symlink(path).message)
+    permissions.require(call, path, Op.DELETE, _no_symlink_error(path).message)
     conditions = etag_headers.write_conditions(call.node, path, call.headers())
 
     def operation(draft: Draft) -> None:
         visible = draft.live(path)
         if visible is None or visible.winner.kind != Kind.SYMLINK:
-            raise _no_symlink(path)
+            raise _no_symlink_error(path)
         operations.delete(draft, path, conditions=conditions)
 
     reply = DeletedReply(deleted=True, path=path.removeprefix("/"), entry_type="symlink")
@@ -148,7 +148,7 @@ def _resolve_target(path: TreePath, target: str) -> str:
     return "/" + "/".join(names)
 
 
-def _no_symlink(path: TreePath) -> NotFoundError:
+def _no_symlink_error(path: TreePath) -> NotFoundError:
     return NotFoundError(f"no symlink at {path}")
 
 
