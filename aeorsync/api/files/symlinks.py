@@ -71,7 +71,7 @@ async def put(call: Call) -> Json[LinkReply]:
 
     return await call.commit(
         lambda by: call.node.tree.commit(operation, by),
-        lambda done: _reply(call.node, path, *done, 201),
+        lambda done: _symlink_response(call.node, path, *done, 201),
     )
 
 
@@ -91,7 +91,7 @@ async def get(call: Call) -> Json[LinkReply]:
     version = None if entry is None else visible_versions(entry).winner
     if entry is None or version is None or version.kind != Kind.SYMLINK:
         raise _no_symlink_error(path)
-    return _reply(call.node, path, version, entry, 200)
+    return _symlink_response(call.node, path, version, entry, 200)
 
 
 @routes.add(
@@ -157,7 +157,7 @@ def _read_live_entry(node: Node, path: TreePath) -> Entry | None:
         return view.live_entry(path)
 
 
-def _reply(
+def _symlink_response(
     node: Node, path: TreePath, version: Version, entry: Entry, status: int
 ) -> Json[LinkReply]:
     tag = etag_headers.etag(node, path, entry)
