@@ -59,7 +59,7 @@ from aeorsync.storage.tree.private_folders import paths_to_skip, private_root, r
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
 
-_NAME = paths.parse("/deleted")
+_PATH_WITH_SAME_URL = paths.parse("/deleted")
 
 routes = Routes()
 
@@ -92,8 +92,8 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     text = query.text("path")
     name = paths.fold(query.text("name") or "")
     access = call.caller.access
-    if text is None and await bridge.run(_exists, call.node, _NAME, access):
-        return await downloads.read_path(call, _NAME)
+    if text is None and await bridge.run(_exists, call.node, _PATH_WITH_SAME_URL, access):
+        return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     if paging is not None:
         return await walk_response(call, partial(_page, call.node, path, name, paging, access))
