@@ -96,7 +96,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     if paging is not None:
-        return await walk_response(call, partial(_page, call.node, path, name, paging, access))
+        return await walk_response(call, partial(_deleted_page, call.node, path, name, paging, access))
     return await walk_response(
         call, partial(_list_deleted, call.node, path, name, limit or 0, access)
     )
@@ -176,7 +176,7 @@ def _list_deleted(
     return DeletedListing(items=items, total=total)
 
 
-def _page(
+def _deleted_page(
     node: Node, path: TreePath, name: str, paging: Paging, access: rules.Access
 ) -> DeletedListing:
     with node.repository.view() as view:
