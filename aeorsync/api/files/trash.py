@@ -172,7 +172,7 @@ def _list_deleted(
     with node.repository.view() as view:
         # With 0, `nlargest` would read nothing, and so count nothing.
         latest = heapq.nlargest(max(1, limit), count_and_yield(view), key=lambda found: found[:2])
-        items = [_item(view, access, at, version) for _, at, version in latest[:limit]]
+        items = [_deleted_item(view, access, at, version) for _, at, version in latest[:limit]]
     return DeletedListing(items=items, total=total)
 
 
@@ -183,7 +183,7 @@ def _deleted_page(
         found = _tombstones(view, path, name, paging.key)
         rows = (row for row in found if access.may(row[0], Op.READ))
         page, last = paging.take_page(rows, lambda row: row[0])
-        return DeletedListing(items=[_item(view, access, *row) for row in page], next=last)
+        return DeletedListing(items=[_deleted_item(view, access, *row) for row in page], next=last)
 
 
 def _tombstones(
@@ -209,7 +209,7 @@ def _tombstones(
             yield at, version
 
 
-def _item(view: View, access: rules.Access, path: TreePath, version: Version) -> DeletedItem:
+def _deleted_item(view: View, access: rules.Access, path: TreePath, version: Version) -> DeletedItem:
     moved_to = readable_target(view, path, access)
     return DeletedItem(
         path=path,
