@@ -134,7 +134,7 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     if last is not None and last.kind == Kind.FILE:
         with suppress(UnavailableError):
             await call.node.member.past.fetch_contents([last.content])
-    held = await with_recovery(call.node, _held_content, call.node, path)
+    held = await with_recovery(call.node, _verify_restorable, call.node, path)
 
     def operation(draft: Draft) -> Version:
         require_new(draft, path, call.caller.access)
@@ -229,7 +229,7 @@ def _last_deleted(node: Node, path: TreePath) -> Version | None:
     return None if entry is None else operations.last_deleted_version(entry)
 
 
-def _held_content(node: Node, path: TreePath) -> Content | None:
+def _verify_restorable(node: Node, path: TreePath) -> Content | None:
     """Verify that the data for a restore is stored locally. Return its content, or None.
 
     Raises:
