@@ -1,6 +1,6 @@
 """`PUT /files/{path}`: stores a file as a new version of its path.
 
-The writer thread stores and commits a body of at most `SMALL` bytes in one operation. A larger
+The writer thread stores and commits a body of at most `MAX_SMALL_BODY` bytes in one operation. A larger
 body is chunked and stored as it arrives: one piece is stored while the next is received, so memory
 use is bounded for any size. The version is committed and becomes visible only after the whole body
 has arrived and matches the checksums in the request.
@@ -60,7 +60,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.conflicts import Kept
 from aeorsync.wire.headers import MODE, MTIME, parse_closed, parse_mode, parse_mtime
 
-SMALL = 64 * limits.KIB
+MAX_SMALL_BODY = 64 * limits.KIB
 PIECE = limits.MIB
 UPLOAD_COST = 512 * limits.KIB
 """Minimum memory for a larger body: an unfinished chunk and the bytes just received."""
@@ -259,7 +259,7 @@ async def store(
     before a large body is sent, to reject the upload early.
     """
     body = UploadBody(call, headers)
-    if body.size > SMALL or b"expect" in headers:
+    if body.size > MAX_SMALL_BODY or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _precheck(call, request, around, body.size)
     head, get_content = await receive_file(call, body)
@@ -276,8 +276,8 @@ async def store(
 async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[], Content]]:
     """Receive a file. Return its first bytes and a function that provides its content."""
     repository = call.node.repository
-    head = await body.read_head(SMALL)
-    if body.is_ended and len(head) <= SMALL:
+    head = await body.read_head(MAX_SMALL_BODY)
+    if body.is_ended and len(head) <= MAX_SMALL_BODY:
         call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
         return head, lambda: repository.store_small(head, is_ours=False)

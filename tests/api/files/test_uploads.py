@@ -11,7 +11,7 @@ import pytest
 from blake3 import blake3
 from starlette.types import Message
 
-from aeorsync.api.files.uploads import PIECE, SMALL
+from aeorsync.api.files.uploads import PIECE, MAX_SMALL_BODY
 from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
@@ -44,7 +44,7 @@ async def unread() -> AsyncIterator[bytes]:
     yield b""
 
 
-@pytest.mark.parametrize("size", [0, SMALL, SMALL + 1, 3 * PIECE + 1])
+@pytest.mark.parametrize("size", [0, MAX_SMALL_BODY, MAX_SMALL_BODY + 1, 3 * PIECE + 1])
 def test_file_of_any_size_round_trips_with_or_without_content_length(
     call: Browser, size: int
 ) -> None:
@@ -59,7 +59,7 @@ def test_content_type_is_declared_or_guessed_from_name_and_first_bytes(call: Bro
     for path, data, fields, kept in (
         ("/a.html", b"", {"content_type": "text/x; charset=latin-1"}, "text/x; charset=latin-1"),
         ("/a.md", b"\0", {}, "text/markdown"),
-        ("/long", "é".encode() * SMALL, {}, "text/plain"),
+        ("/long", "é".encode() * MAX_SMALL_BODY, {}, "text/plain"),
         ("/short", b"\0", {}, "application/octet-stream"),
     ):
         assert put(call, path, data, **fields).json()["content_type"] == kept
@@ -212,7 +212,7 @@ def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) 
     assert listed(call) == []
 
 
-@pytest.mark.parametrize("size", [SMALL, SMALL + 1])
+@pytest.mark.parametrize("size", [MAX_SMALL_BODY, MAX_SMALL_BODY + 1])
 def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
     piece = bytes(size)
     scope = {
@@ -247,7 +247,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
     assert call.here.node.limits.budget.available == caller_limits.MEMORY_BUDGET_BYTES
 
 
-@pytest.mark.parametrize("size", [5, PIECE + SMALL])
+@pytest.mark.parametrize("size", [5, PIECE + MAX_SMALL_BODY])
 def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int) -> None:
     data = bytes(size)
     md5, sha256, sha512 = (
@@ -270,7 +270,7 @@ def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) ->
     budget = call.here.node.limits.budget
     data = Random(2).randbytes(3 * limits.MIB)
     budget.available = 700 * limits.KIB
-    assert call.status("PUT", "/files/large", content=in_pieces(data, SMALL)) == 201
+    assert call.status("PUT", "/files/large", content=in_pieces(data, MAX_SMALL_BODY)) == 201
     assert budget.available == 700 * limits.KIB
     assert call.status("GET", "/files/large") == 429
     budget.available = 3 * limits.MIB - 1
@@ -280,11 +280,11 @@ def test_upload_continues_in_small_pieces_when_memory_is_short(call: Browser) ->
 
 def test_a_body_is_refused_when_there_is_no_memory_for_it(call: Browser) -> None:
     budget = call.here.node.limits.budget
-    left, budget.available = budget.available, SMALL
+    left, budget.available = budget.available, MAX_SMALL_BODY
     body = {"paths": ["/a"] * 5000, "destination": "/b"}
     assert call.status("POST", "/files/copy", json=body) == 429
     assert call.status("PUT", "/files/large", content=bytes(PIECE)) == 429
     put(call, "/small")
-    assert budget.available == SMALL
+    assert budget.available == MAX_SMALL_BODY
     budget.available = left
     put(call, "/large", bytes(PIECE))

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.files.uploads import SMALL
+from aeorsync.api.files.uploads import MAX_SMALL_BODY
 from aeorsync.api.web.endpoint import Revisions
 from aeorsync.api.web.router import Router
 from aeorsync.core.auth.tokens import SYNC
@@ -39,7 +39,7 @@ def test_a_fork_has_the_fields_that_clients_know(call: Browser) -> None:
 PATCH = {"Content-Type": "application/merge-patch+json"}
 CHANGES: list[tuple[str, str, dict[str, Any]]] = [
     ("PUT", "/files/here/n.txt", {"content": b"here"}),
-    ("PUT", "/files/large.bin", {"content": b"x" * (SMALL + 1)}),
+    ("PUT", "/files/large.bin", {"content": b"x" * (MAX_SMALL_BODY + 1)}),
     ("PATCH", "/files/new.json", {"json": {"a": 1}, "headers": PATCH}),
     ("PATCH", "/files/d/b.txt", {"json": {"to": "/moved.txt"}}),
     ("POST", "/files/mkdir", {"json": {"path": "/empty"}}),
