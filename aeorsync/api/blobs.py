@@ -41,7 +41,7 @@ from aeorsync.api.bodies.frames import (
 )
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files.downloads import FILE_HEADERS, get_version
-from aeorsync.api.files.uploads import PIECE, UPLOAD_COST, UploadBody, check_body
+from aeorsync.api.files.uploads import PIECE_SIZE, UPLOAD_COST, UploadBody, check_body
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
@@ -423,7 +423,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     size = 0
     async with ChunkReceiver(call, memory) as receiver:
         while not body.is_ended:
-            piece = await body.read_head(PIECE)
+            piece = await body.read_head(PIECE_SIZE)
             chunks = await bridge.run(_cut_chunks, chunker, piece, is_last and body.is_ended)
             memory.release(len(piece))
             size += sum(len(chunk.data) for chunk in chunks)

@@ -61,7 +61,7 @@ from aeorsync.wire.conflicts import Kept
 from aeorsync.wire.headers import MODE, MTIME, parse_closed, parse_mode, parse_mtime
 
 MAX_SMALL_BODY = 64 * limits.KIB
-PIECE = limits.MIB
+PIECE_SIZE = limits.MIB
 UPLOAD_COST = 512 * limits.KIB
 """Minimum memory for a larger body: an unfinished chunk and the bytes just received."""
 
@@ -334,7 +334,7 @@ async def _receive(
             size += len(piece)
             is_reserved = memory.try_reserve(len(piece))
             held += len(piece) * is_reserved
-            if size >= PIECE or not is_reserved:
+            if size >= PIECE_SIZE or not is_reserved:
                 if feeding is not None:
                     await feeding
                     memory.release(holding)

@@ -11,7 +11,7 @@ import pytest
 from blake3 import blake3
 from starlette.types import Message
 
-from aeorsync.api.files.uploads import PIECE, MAX_SMALL_BODY
+from aeorsync.api.files.uploads import PIECE_SIZE, MAX_SMALL_BODY
 from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
@@ -44,7 +44,7 @@ async def unread() -> AsyncIterator[bytes]:
     yield b""
 
 
-@pytest.mark.parametrize("size", [0, MAX_SMALL_BODY, MAX_SMALL_BODY + 1, 3 * PIECE + 1])
+@pytest.mark.parametrize("size", [0, MAX_SMALL_BODY, MAX_SMALL_BODY + 1, 3 * PIECE_SIZE + 1])
 def test_file_of_any_size_round_trips_with_or_without_content_length(
     call: Browser, size: int
 ) -> None:
@@ -205,7 +205,7 @@ def test_a_body_of_unknown_length_is_stopped_at_the_limit(
     assert still.status("PUT", "/files/new", content=in_pieces(bytes(200_001))) == 413
 
 
-@pytest.mark.parametrize("size", [0, 3, 2 * PIECE + 3])
+@pytest.mark.parametrize("size", [0, 3, 2 * PIECE_SIZE + 3])
 def test_a_body_shorter_than_announced_leaves_nothing(call: Browser, size: int) -> None:
     fields = {"Content-Length": str(size + 1)}
     assert call.status("PUT", "/files/a", content=in_pieces(bytes(size)), headers=fields) == 400
@@ -247,7 +247,7 @@ def test_aborted_upload_releases_its_memory(call: Browser, size: int) -> None:
     assert call.here.node.limits.budget.available == caller_limits.MEMORY_BUDGET_BYTES
 
 
-@pytest.mark.parametrize("size", [5, PIECE + MAX_SMALL_BODY])
+@pytest.mark.parametrize("size", [5, PIECE_SIZE + MAX_SMALL_BODY])
 def test_body_is_stored_only_if_it_matches_its_checksum(call: Browser, size: int) -> None:
     data = bytes(size)
     md5, sha256, sha512 = (
@@ -283,8 +283,8 @@ def test_a_body_is_refused_when_there_is_no_memory_for_it(call: Browser) -> None
     left, budget.available = budget.available, MAX_SMALL_BODY
     body = {"paths": ["/a"] * 5000, "destination": "/b"}
     assert call.status("POST", "/files/copy", json=body) == 429
-    assert call.status("PUT", "/files/large", content=bytes(PIECE)) == 429
+    assert call.status("PUT", "/files/large", content=bytes(PIECE_SIZE)) == 429
     put(call, "/small")
     assert budget.available == MAX_SMALL_BODY
     budget.available = left
-    put(call, "/large", bytes(PIECE))
+    put(call, "/large", bytes(PIECE_SIZE))
