@@ -62,7 +62,7 @@ from aeorsync.wire.headers import MODE, MTIME, parse_closed, parse_mode, parse_m
 
 MAX_SMALL_BODY = 64 * limits.KIB
 PIECE_SIZE = limits.MIB
-UPLOAD_COST = 512 * limits.KIB
+UPLOAD_MEMORY_BYTES = 512 * limits.KIB
 """Minimum memory for a larger body: an unfinished chunk and the bytes just received."""
 
 CONDITIONS = (
@@ -324,7 +324,7 @@ async def _receive(
 
     ``head`` already counts toward the request's memory.
     """
-    memory.reserve(UPLOAD_COST)
+    memory.reserve(UPLOAD_MEMORY_BYTES)
     pieces, size, held, holding = [head], len(head), len(head), 0
     feeding: asyncio.Task[None] | None = None
     try:
