@@ -14,7 +14,7 @@ from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
 from aeorsync.api.files.change_groups import ChangeExtent, commit_in_groups, prepare_if_large, result_or_error
-from aeorsync.api.files.uploads import CONDITIONS, MODE_FIELD, MTIME_FIELD
+from aeorsync.api.files.uploads import WRITE_CONDITIONS, MODE_FIELD, MTIME_FIELD
 from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query
@@ -79,7 +79,7 @@ CONFIRMED_HEADER: Final = Parameter(
 DELETE_PARAMETERS: Final = (
     Parameter("recursive", {"type": "boolean"}, "Delete a folder with all its contents."),
     CONFIRMED_HEADER,
-    *CONDITIONS,
+    *WRITE_CONDITIONS,
     IDEMPOTENCY_KEY,
     FORK,
 )
@@ -150,7 +150,7 @@ async def prepare_delete(
     also=(201,),
     errors=(ConflictError, PreconditionError, MediaTypeError),
     parameters=(
-        *CONDITIONS,
+        *WRITE_CONDITIONS,
         MTIME_FIELD,
         MODE_FIELD,
         json_patch.CONTENT_TYPE_HEADER,

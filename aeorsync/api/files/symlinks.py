@@ -7,7 +7,7 @@ rejected, because that namespace exists only for peers.
 import re
 
 from aeorsync.api.files.downloads import symlink_reply
-from aeorsync.api.files.uploads import CONDITIONS
+from aeorsync.api.files.uploads import WRITE_CONDITIONS
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
@@ -52,7 +52,7 @@ routes = Routes()
     request=LinkRequest,
     status=201,
     errors=(ConflictError, PreconditionError),
-    parameters=(IDEMPOTENCY_KEY, *CONDITIONS, FORK),
+    parameters=(IDEMPOTENCY_KEY, *WRITE_CONDITIONS, FORK),
     tells=(ETAG,),
     sees=Revisions.FORKS,
 )
@@ -99,7 +99,7 @@ async def get(call: Call) -> Json[LinkReply]:
     "/links/{path:path}",
     access=Access.USER,
     errors=(PreconditionError,),
-    parameters=(IDEMPOTENCY_KEY, *CONDITIONS, FORK),
+    parameters=(IDEMPOTENCY_KEY, *WRITE_CONDITIONS, FORK),
     sees=Revisions.FORKS,
 )
 async def delete(call: Call) -> Json[DeletedReply]:

@@ -65,7 +65,7 @@ PIECE_SIZE = limits.MIB
 UPLOAD_MEMORY_BYTES = 512 * limits.KIB
 """Minimum memory for a larger body: an unfinished chunk and the bytes just received."""
 
-CONDITIONS = (
+WRITE_CONDITIONS = (
     Parameter(
         "If-Match", {"type": "string"}, "Write only if the path still has this ETag.", "header"
     ),
@@ -227,7 +227,7 @@ class UploadBody:
     status=201,
     tells=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
-    parameters=(*CONDITIONS, MTIME_FIELD, MODE_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
+    parameters=(*WRITE_CONDITIONS, MTIME_FIELD, MODE_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
     takes_bytes=True,
     sees=Revisions.FORKS,
 )
