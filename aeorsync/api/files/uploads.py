@@ -88,7 +88,7 @@ WRITE_CONDITIONS = (
         "header",
     ),
 )
-MTIME_FIELD = Parameter(MTIME, {"type": "string"}, "Modification time, decimal ms.", "header")
+MTIME_HEADER = Parameter(MTIME, {"type": "string"}, "Modification time, decimal ms.", "header")
 MODE_FIELD = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "header")
 
 Written: TypeAlias = tuple[Version, Entry]
@@ -227,7 +227,7 @@ class UploadBody:
     status=201,
     tells=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
-    parameters=(*WRITE_CONDITIONS, MTIME_FIELD, MODE_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
+    parameters=(*WRITE_CONDITIONS, MTIME_HEADER, MODE_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
     takes_bytes=True,
     sees=Revisions.FORKS,
 )
