@@ -14,7 +14,7 @@ from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
 from aeorsync.api.files.change_groups import ChangeExtent, commit_in_groups, prepare_if_large, result_or_error
-from aeorsync.api.files.uploads import WRITE_CONDITIONS, MODE_FIELD, MTIME_HEADER
+from aeorsync.api.files.uploads import WRITE_CONDITIONS, MODE_HEADER, MTIME_HEADER
 from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query
@@ -152,7 +152,7 @@ async def prepare_delete(
     parameters=(
         *WRITE_CONDITIONS,
         MTIME_HEADER,
-        MODE_FIELD,
+        MODE_HEADER,
         json_patch.CONTENT_TYPE_HEADER,
         json_patch.DEPTH_PARAMETER,
         IDEMPOTENCY_KEY,

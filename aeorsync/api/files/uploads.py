@@ -89,7 +89,7 @@ WRITE_CONDITIONS = (
     ),
 )
 MTIME_HEADER = Parameter(MTIME, {"type": "string"}, "Modification time, decimal ms.", "header")
-MODE_FIELD = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "header")
+MODE_HEADER = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "header")
 
 Written: TypeAlias = tuple[Version, Entry]
 """A new version and the entry that contains it."""
@@ -227,7 +227,7 @@ class UploadBody:
     status=201,
     tells=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
-    parameters=(*WRITE_CONDITIONS, MTIME_HEADER, MODE_FIELD, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
+    parameters=(*WRITE_CONDITIONS, MTIME_HEADER, MODE_HEADER, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
     takes_bytes=True,
     sees=Revisions.FORKS,
 )
