@@ -32,7 +32,7 @@ from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
-from aeorsync.api.files.uploads import CHECKSUMS, UploadRequest, Written
+from aeorsync.api.files.uploads import CHECKSUMS, UploadRequest, WriteResult
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError
@@ -85,7 +85,7 @@ class _PutOperation:
     # which costs less. A later one cannot: after a crash, the stale one would cause a conflict.
     first_record: Read | None = field(default=None, init=False)
 
-    def write(self, draft: Draft, write: Callable[[Draft], Written]) -> Written:
+    def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
         """Check what depends on the tree, and write; the writer thread calls it."""
         key = to_key(self.path)
         make_copy_real(self.call, draft, self.path)
@@ -164,7 +164,7 @@ async def put(call: Call) -> Response:
     )
     writing = _PutOperation(call, path, call.node.wall.now_ms())
 
-    def make_reply(written: Written, _: object) -> Response:
+    def make_reply(written: WriteResult, _: object) -> Response:
         response_headers = [("ETag", resources.tag(written[0]))]
         if mtime is not None:
             response_headers.append(("X-OC-Mtime", "accepted"))

@@ -91,9 +91,9 @@ WRITE_CONDITIONS = (
 MTIME_HEADER = Parameter(MTIME, {"type": "string"}, "Modification time, decimal ms.", "header")
 MODE_HEADER = Parameter(MODE, {"type": "string"}, "Permission bits, octal.", "header")
 
-Written: TypeAlias = tuple[Version, Entry]
+WriteResult: TypeAlias = tuple[Version, Entry]
 """A new version and the entry that contains it."""
-WriteWrapper: TypeAlias = Callable[[Draft, Callable[[Draft], Written]], Written]
+WriteWrapper: TypeAlias = Callable[[Draft, Callable[[Draft], WriteResult]], WriteResult]
 """A wrapper that receives the function that writes a version, and calls it."""
 
 
@@ -165,7 +165,7 @@ def check_body(headers: etag_headers.Headers) -> None:
         )
 
 
-def _write_unwrapped(draft: Draft, write: Callable[[Draft], Written]) -> Written:
+def _write_unwrapped(draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
     return write(draft)
 
 
@@ -239,7 +239,7 @@ async def put(call: Call) -> Json[FileReply]:
     headers = call.headers()
     request = UploadRequest.read(call, headers)
 
-    def make_reply(written: Written, kept: list[Kept]) -> Json[FileReply]:
+    def make_reply(written: WriteResult, kept: list[Kept]) -> Json[FileReply]:
         return upload_response(call, request, *written, kept=kept)
 
     return await store(call, headers, request, make_reply)
@@ -249,7 +249,7 @@ async def store(
     call: Call,
     headers: etag_headers.Headers,
     request: UploadRequest,
-    make_reply: Callable[[Written, list[Kept]], Reply],
+    make_reply: Callable[[WriteResult, list[Kept]], Reply],
     around: WriteWrapper = _write_unwrapped,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
@@ -304,10 +304,10 @@ def _operation(
     around: WriteWrapper,
     get_content: Callable[[], Content],
     kind: str,
-) -> Callable[[Draft], Written]:
+) -> Callable[[Draft], WriteResult]:
     path = request.path
 
-    def operation(draft: Draft) -> Written:
+    def operation(draft: Draft) -> WriteResult:
         require_put(draft, path, call.caller.access)
         media_type = modes.close(kind, request.restricted_mode_bits)
         file = FileState(get_content(), media_type, request.executable, request.mtime)
