@@ -32,7 +32,7 @@ from aeorsync.api.dav.saves import Client, Source, commit_or_warn_once
 from aeorsync.api.files import uploads
 from aeorsync.api.files.change_groups import prepare_if_large
 from aeorsync.api.files.changes import snapshot_before_delete
-from aeorsync.api.files.uploads import CHECKSUMS, UploadRequest, WriteResult
+from aeorsync.api.files.uploads import CHECKSUM_HEADERS, UploadRequest, WriteResult
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError
@@ -142,7 +142,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
     status=201,
     also=(204,),
     errors=(*ERRORS, TooLargeError, MediaTypeError),
-    parameters=(*CONDITIONS, IF, AGENT, _TIME, _CHECKSUM, _LENGTH, *CHECKSUMS, IDEMPOTENCY_KEY),
+    parameters=(*CONDITIONS, IF, AGENT, _TIME, _CHECKSUM, _LENGTH, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY),
     takes_bytes=True,
     tells=(ETAG,),
 )

@@ -98,7 +98,7 @@ WriteWrapper: TypeAlias = Callable[[Draft, Callable[[Draft], WriteResult]], Writ
 
 
 _TEXT: Final = {"type": "string"}
-CHECKSUMS: Final = (
+CHECKSUM_HEADERS: Final = (
     Parameter("Content-MD5", _TEXT, "Expected MD5 of the body, in base64.", "header"),
     Parameter("Content-Digest", _TEXT, "Expected SHA-256 or SHA-512 of the body.", "header"),
     Parameter("Repr-Digest", _TEXT, "The same as `Content-Digest`.", "header"),
@@ -227,7 +227,7 @@ class UploadBody:
     status=201,
     tells=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
-    parameters=(*WRITE_CONDITIONS, MTIME_HEADER, MODE_HEADER, *CHECKSUMS, IDEMPOTENCY_KEY, FORK),
+    parameters=(*WRITE_CONDITIONS, MTIME_HEADER, MODE_HEADER, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY, FORK),
     takes_bytes=True,
     sees=Revisions.FORKS,
 )

@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN_PREFIX
-from aeorsync.api.files.uploads import CHECKSUMS, MTIME_HEADER, UploadBody, check_body, receive_file
+from aeorsync.api.files.uploads import CHECKSUM_HEADERS, MTIME_HEADER, UploadBody, check_body, receive_file
 from aeorsync.api.public_links.visits import (
     AUTH_HEADERS,
     HOME,
@@ -78,7 +78,7 @@ class HandedIn(msgspec.Struct, frozen=True):
     access=Access.OPEN,
     status=201,
     errors=(NotFoundError, EndedError, TooLargeError, MediaTypeError),
-    parameters=(*AUTH_HEADERS, MTIME_HEADER, *CHECKSUMS, IDEMPOTENCY_KEY),
+    parameters=(*AUTH_HEADERS, MTIME_HEADER, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY),
     takes_bytes=True,
     is_watched=True,
 )
