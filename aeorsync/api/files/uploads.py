@@ -105,7 +105,7 @@ CHECKSUM_HEADERS: Final = (
     Parameter("X-AeorSync-Content-Hash", _TEXT, "Expected BLAKE3 of the body, in hex.", "header"),
 )
 _from_base64: Final = partial(a2b_base64, strict_mode=True)
-_OF_OWNCLOUD: Final = re.compile(rb"(?i:(SHA1|MD5)):([0-9A-Fa-f]*)")
+_OWNCLOUD_CHECKSUM: Final = re.compile(rb"(?i:(SHA1|MD5)):([0-9A-Fa-f]*)")
 _DIGEST: Final = re.compile(rb"(sha-256|sha-512)=:([A-Za-z0-9+/=]*):")
 
 routes = Routes()
@@ -414,7 +414,7 @@ class Checksums:
             for name, text in _DIGEST.findall(headers.get(field.lower().encode(), b"")):
                 running = hashlib.new(name.decode().replace("-", ""))
                 self._add(field, running, _from_base64, text)
-        for name, text in _OF_OWNCLOUD.findall(headers.get(b"oc-checksum", b"")):
+        for name, text in _OWNCLOUD_CHECKSUM.findall(headers.get(b"oc-checksum", b"")):
             running = hashlib.new(name.decode().lower(), usedforsecurity=False)
             self._add("OC-Checksum", running, a2b_hex, text)
         if text := headers.get(b"x-aeorsync-content-hash"):
