@@ -41,7 +41,7 @@ from aeorsync.api.bodies.frames import (
 )
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files.downloads import FILE_HEADERS, get_version
-from aeorsync.api.files.uploads import PIECE_SIZE, UPLOAD_MEMORY_BYTES, UploadBody, check_body
+from aeorsync.api.files.uploads import PIECE_SIZE, UPLOAD_MEMORY_BYTES, UploadBody, reject_unsupported_body
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
@@ -414,7 +414,7 @@ async def put_stretch(call: Call) -> Json[StretchReply]:
     permissions.require_writer(call)
     is_last = Query.from_call(call).flag("last")
     headers = call.headers()
-    check_body(headers)
+    reject_unsupported_body(headers)
     body, memory, chunker = UploadBody(call, headers), call.memory, Chunker()
     _check_stretch_size(body.size)
     await bridge.run(call.node.repository.store.disk_space.require, body.size)

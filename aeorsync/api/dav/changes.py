@@ -153,7 +153,7 @@ async def put(call: Call) -> Response:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
     mtime = _read_mtime(headers)
     path, conditions = await run_limited(call, partial(_check_put, call, headers, mtime))
-    uploads.check_body(headers)
+    uploads.reject_unsupported_body(headers)
     upload = UploadRequest(
         path=path,
         conditions=conditions,

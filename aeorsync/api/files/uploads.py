@@ -130,7 +130,7 @@ class UploadRequest:
         if raw.endswith("/") or not raw:
             raise BadRequestError("a path that ends in a slash is a folder; PUT stores files")
         permissions.require_any(call, path, (Op.CREATE, Op.UPDATE))
-        check_body(headers)
+        reject_unsupported_body(headers)
         mode = headers.get(b"x-aeorsync-mode")
         mtime = headers.get(b"x-aeorsync-mtime")
         return cls(
@@ -147,7 +147,7 @@ class UploadRequest:
         return media_types.content_type(self.content_type, paths.name(self.path), head)
 
 
-def check_body(headers: etag_headers.Headers) -> None:
+def reject_unsupported_body(headers: etag_headers.Headers) -> None:
     """Reject partial content, and wrapped bodies, whose wrapping would be stored too."""
     if b"content-range" in headers:
         raise BadRequestError("partial uploads are not supported; send the whole file")

@@ -20,7 +20,7 @@ import msgspec
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN_PREFIX
-from aeorsync.api.files.uploads import CHECKSUM_HEADERS, MTIME_HEADER, UploadBody, check_body, receive_file
+from aeorsync.api.files.uploads import CHECKSUM_HEADERS, MTIME_HEADER, UploadBody, reject_unsupported_body, receive_file
 from aeorsync.api.public_links.visits import (
     AUTH_HEADERS,
     HOME,
@@ -97,7 +97,7 @@ async def upload_file(call: Call) -> Json[HandedIn]:
             " path, or send an archive"
         )
     headers = call.headers()
-    check_body(headers)
+    reject_unsupported_body(headers)
     await bridge.run(_refuse_early, link_visit)
     before = await bridge.run(call.node.accounts.public_links.use, link_visit.key.key_id)
     if call.idempotency is not None and await call.idempotency.may_have_run():
