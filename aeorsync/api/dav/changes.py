@@ -170,7 +170,7 @@ async def put(call: Call) -> Response:
             response_headers.append(("X-OC-Mtime", "accepted"))
         return dav_response(201 if writing.is_new else 204, response_headers)
 
-    reply = await uploads.store(call, headers, upload, make_reply, writing.write)
+    reply = await uploads.store_upload(call, headers, upload, make_reply, writing.write)
     if writing.first_record is not None:
         call.node.files.dav_reads.add(call.caller.owner, writing.first_record)
     return reply

@@ -242,10 +242,10 @@ async def put(call: Call) -> Json[FileReply]:
     def make_reply(written: WriteResult, kept: list[Kept]) -> Json[FileReply]:
         return upload_response(call, request, *written, kept=kept)
 
-    return await store(call, headers, request, make_reply)
+    return await store_upload(call, headers, request, make_reply)
 
 
-async def store(
+async def store_upload(
     call: Call,
     headers: etag_headers.Headers,
     request: UploadRequest,
