@@ -263,7 +263,7 @@ async def store_upload(
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _precheck(call, request, around, body.size)
     head, get_content = await receive_file(call, body)
-    operation = _operation(call, request, around, get_content, request.media_type(head))
+    operation = _write_operation(call, request, around, get_content, request.media_type(head))
     whole = partial(
         with_discarded_versions, path=request.path, operation=operation, access=call.caller.access
     )
@@ -288,7 +288,7 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
 
 async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, size: int) -> None:
     """Reject an upload before its body arrives, if it would be rejected afterwards."""
-    operation = _operation(call, request, around, lambda: NO_CONTENT, "")
+    operation = _write_operation(call, request, around, lambda: NO_CONTENT, "")
     try:
         await bridge.run(call.node.repository.store.disk_space.require, size)
         await bridge.run(call.node.tree.dry_run, operation, call.intent)
@@ -298,7 +298,7 @@ async def _precheck(call: Call, request: UploadRequest, around: WriteWrapper, si
             raise
 
 
-def _operation(
+def _write_operation(
     call: Call,
     request: UploadRequest,
     around: WriteWrapper,
