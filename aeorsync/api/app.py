@@ -216,7 +216,9 @@ class App:
         scope["path_prefix"] = match.prefix
         scope["path_params"] = match.segments
         memory = stack.enter_context(
-            node.limits.budget.new_reservation(_PEERS_QUOTA_ACCOUNT if caller.is_peer else caller.quota_account)
+            node.limits.budget.new_reservation(
+                _PEERS_QUOTA_ACCOUNT if caller.is_peer else caller.quota_account
+            )
         )
         lending = scope.get("extensions", {}).get(long_body.EXTENSION, nullcontext)
         stack.enter_context(lending(memory))
@@ -300,7 +302,9 @@ class _ResponseSender:
                 if message["status"] == UnauthorizedError.status:
                     self._fields += auth_challenges(self._scope)
                 headers = message["headers"]
-                caching = _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE_NO_CACHE
+                caching = (
+                    _NO_STORE if self._is_url_secret or _NO_STORE in headers else _PRIVATE_NO_CACHE
+                )
                 headers = [field for field in headers if field[0] != _CACHE_CONTROL]
                 message["headers"] = [*headers, *self._fields, caching]
         elif not self._has_body:

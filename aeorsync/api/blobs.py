@@ -41,7 +41,12 @@ from aeorsync.api.bodies.frames import (
 )
 from aeorsync.api.bodies.sending import with_recovery
 from aeorsync.api.files.downloads import FILE_HEADERS, get_version
-from aeorsync.api.files.uploads import PIECE_SIZE, UPLOAD_MEMORY_BYTES, UploadBody, reject_unsupported_body
+from aeorsync.api.files.uploads import (
+    PIECE_SIZE,
+    UPLOAD_MEMORY_BYTES,
+    UploadBody,
+    reject_unsupported_body,
+)
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
@@ -85,7 +90,9 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.sync import pack as pack_map
 
 _MAX_SIZE_DIGITS = 18
-FRAMES_CONTENT_TYPE = Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header")
+FRAMES_CONTENT_TYPE = Parameter(
+    "Content-Type", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header"
+)
 _CHUNKS_PER_CALL: Final = 16
 """Number of chunks that are built or described in one thread call."""
 MAX_STRETCH_BYTES: Final = 64 * MIB

@@ -1,7 +1,8 @@
 """``POST /blobs/commit``: applies many changes atomically.
 
 1. The request is read, along with any chunks that it contains.
-2. `build_change_batch` validates everything that does not depend on the current tree, composes the files
+2. `build_change_batch` validates everything that does not depend on the current tree, composes the
+files
    from their chunks, and determines their media types.
 3. One operation of the writer thread applies all changes (`storage.changes.batch`), and assigns
    identities to renamed and new entries (`storage.changes.origins`).
@@ -289,7 +290,9 @@ def _count_header_changes(header: bytes) -> int:
     except UNREADABLE:
         return 0
     heads = (bytes(memoryview(one)[:5]) for one in lists)
-    *changes, stated = (int.from_bytes(head[1 : _ARRAY_HEADER_SIZES.get(head[:1], 0)]) for head in heads)
+    *changes, stated = (
+        int.from_bytes(head[1 : _ARRAY_HEADER_SIZES.get(head[:1], 0)]) for head in heads
+    )
     return max(sum(changes), stated)
 
 
@@ -335,7 +338,9 @@ def build_change_batch(
     folders = [_folder_change(item) for item in request.folders]
     targets = [_path_and_base(node, caller, file, Op.CREATE, Op.UPDATE) for file in request.files]
     links = [_symlink_change(node, caller, item) for item in request.links]
-    _reject_duplicate_paths(deletes, folders, [*targets, *((link.path, link.base) for link in links)])
+    _reject_duplicate_paths(
+        deletes, folders, [*targets, *((link.path, link.base) for link in links)]
+    )
     plans = chunks.plans
     changed = [
         path for (path, base), plan in zip(targets, plans, strict=True) if base and plan.chunks
@@ -408,7 +413,9 @@ def _non_root_path(text: str) -> TreePath:
 def _folder_change(item: CommitFolder) -> Folder:
     with error_path(item.path):
         return Folder(
-            _non_root_path(item.path), _clamp_optional_mtime(item.mtime_ns), parse_closed(item.mode)
+            _non_root_path(item.path),
+            _clamp_optional_mtime(item.mtime_ns),
+            parse_closed(item.mode),
         )
 
 
@@ -509,9 +516,14 @@ def _media_types(
     repository: Repository, plans: Sequence[FilePlan], chunks: CommitChunks
 ) -> list[str]:
     """Return the media type to store with each file."""
-    detected, unseen = dict(chunks.detected_types), sorted(chunks.first_chunks.difference(chunks.detected_types))
+    detected, unseen = (
+        dict(chunks.detected_types),
+        sorted(chunks.first_chunks.difference(chunks.detected_types)),
+    )
     for at in range(0, len(unseen), _SNIFF_BATCH_SIZE):
-        for name, data in read_plain_chunks(repository, unseen[at : at + _SNIFF_BATCH_SIZE]).items():
+        for name, data in read_plain_chunks(
+            repository, unseen[at : at + _SNIFF_BATCH_SIZE]
+        ).items():
             detected[name] = media_types.sniff_type(data)
     nothing = media_types.sniff_type(b"")
     return [

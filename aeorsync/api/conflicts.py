@@ -99,7 +99,9 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)
     paging = Paging.read(Query.from_call(call), limits.MAX_PAGE)
-    return await walk_response(call, partial(_list_conflicts, call.node, call.caller.access, paging))
+    return await walk_response(
+        call, partial(_list_conflicts, call.node, call.caller.access, paging)
+    )
 
 
 @routes.add("GET", "/sync/conflicts/{path:path}", access=Access.USER, errors=(NotFoundError,))
@@ -312,7 +314,10 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
         resolving = None if entry is None else entry.version(version_id)
         discarded = [] if resolving is None or not access.may(path, Op.READ) else [resolving]
         return DecisionResult(
-            version, retained_versions(draft, path, discarded), _conflict_copies(copies), resolved=False
+            version,
+            retained_versions(draft, path, discarded),
+            _conflict_copies(copies),
+            resolved=False,
         )
 
     return decide
@@ -354,7 +359,9 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
     if resolves + discards + (request.undo is not None) > 1:
         raise BadRequestError("specify only one action: pick a version, discard one, or undo")
     if request.undo is not None:
-        return await _respond_with_decision(call, await undo_decision(call, call.path, request.undo))
+        return await _respond_with_decision(
+            call, await undo_decision(call, call.path, request.undo)
+        )
     if request.give_up is not None and discards:
         decision = discard_decision(call, call.path, request.give_up)
         return await _respond_with_decision(call, decision, given_up=request.give_up)
@@ -373,7 +380,9 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
 async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     """Resolve a conflict."""
     body = await call.bytes(limits.MAX_JSON)
-    return await _resolve_with_pick(call, call.parse(body, ResolveRequest).pick if body.strip() else None)
+    return await _resolve_with_pick(
+        call, call.parse(body, ResolveRequest).pick if body.strip() else None
+    )
 
 
 @routes.add(
@@ -395,14 +404,20 @@ async def dismiss_conflict(call: Call) -> Json[DismissedReply]:
     return await _commit_decision(call, pick_decision(call, call.path), reply)
 
 
-async def _resolve_with_pick(call: Call, pick: str | None, name: str | None = None) -> Json[ResolvedReply]:
+async def _resolve_with_pick(
+    call: Call, pick: str | None, name: str | None = None
+) -> Json[ResolvedReply]:
     if pick is not None and pick not in _PICK_KEYWORDS and not VERSION_ID.match(pick):
         raise BadRequestError("pick must be winner, loser or the id of a version")
     echoed = pick or ("winner" if name is None else None)
-    return await _respond_with_decision(call, pick_decision(call, call.path, pick, name), pick=echoed)
+    return await _respond_with_decision(
+        call, pick_decision(call, call.path, pick, name), pick=echoed
+    )
 
 
-async def _respond_with_decision(call: Call, decision: Decision, **echoed: str | None) -> Json[ResolvedReply]:
+async def _respond_with_decision(
+    call: Call, decision: Decision, **echoed: str | None
+) -> Json[ResolvedReply]:
     def reply(done: DecisionResult) -> ResolvedReply:
         return ResolvedReply(
             resolved=done.resolved,
@@ -473,7 +488,9 @@ async def resolve_many(call: Call) -> Json[SettledReply]:
     return json_response(SettledReply(items, more))
 
 
-async def _submit_undos(call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]) -> _SubmittedDecisions:
+async def _submit_undos(
+    call: Call, steps: IdempotentSteps[Settled], wanted: dict[str, str]
+) -> _SubmittedDecisions:
     _check_path_count(wanted)
     submitted: _SubmittedDecisions = []
     versions = {paths.parse(path): wanted[path] for path in wanted}
@@ -484,7 +501,9 @@ async def _submit_undos(call: Call, steps: IdempotentSteps[Settled], wanted: dic
             continue
         try:
             decision = await undo_decision(call, path, version_id)
-            submitted.append((path, steps.commit(path, partial(_apply_decision, call, path, decision))))
+            submitted.append(
+                (path, steps.commit(path, partial(_apply_decision, call, path, decision)))
+            )
         except AeorError as error:
             submitted.append((path, error))
     return submitted
@@ -539,7 +558,8 @@ def _select_paths(call: Call, request: SettleRequest) -> tuple[list[TreePath], b
     found = (
         conflict.path
         for conflict in node.repository.conflicts()
-        if paths.is_inside(conflict.path, folder) and visible_conflict(node, conflict, access) is not None
+        if paths.is_inside(conflict.path, folder)
+        and visible_conflict(node, conflict, access) is not None
     )
     return list(islice(found, limits.MAX_PAGE)), next(found, None) is not None
 

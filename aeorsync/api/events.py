@@ -2,9 +2,9 @@
 
 File events come from the feed, and an event id is a feed row. A client that reconnects with
 ``Last-Event-ID`` receives the events that it missed. If the feed does not reach back that far, or
-the id is from another database, the client receives a ``reset_event`` and must list everything again.
-The bus only wakes the stream, which then reads the feed. A slow client therefore misses nothing
-and uses no extra memory.
+the id is from another database, the client receives a ``reset_event`` and must list everything
+again. The bus only wakes the stream, which then reads the feed. A slow client therefore misses
+nothing and uses no extra memory.
 
 A new client may request the most recent events from before it connected. They are read from the
 feed, so they survive a restart.
@@ -123,8 +123,12 @@ class _EventFilter:
         if self.is_unrestricted and self.folder in {None, ROOT}:
             return event.serialized
         event_id = self.event_id(event.seq, event.epoch)
-        root = "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
-        data = event.encode_filtered(self.accepts_path, self.positions.access.may_know, event_id, root)
+        root = (
+            "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
+        )
+        data = event.encode_filtered(
+            self.accepts_path, self.positions.access.may_know, event_id, root
+        )
         return None if data is None else format_event(event.kind, data, event_id)
 
     def event_id(self, seq: int, epoch: int) -> str:
@@ -137,7 +141,9 @@ class _EventFilter:
 
     def resume_position(self, repository: Repository, text: str) -> int:
         """Return the feed row of an event id, or `_LOST_POSITION` if the stream cannot resume from it."""
-        position = _split_event_id(text) if self.is_unrestricted else self.positions.decrypt_row(text)
+        position = (
+            _split_event_id(text) if self.is_unrestricted else self.positions.decrypt_row(text)
+        )
         if position is None:
             return _LOST_POSITION
         seq, epoch = position
@@ -188,10 +194,14 @@ async def stream_events(call: Call) -> Response:
     stated = (query.text(name) for name in ("last_event_id", "lastEventId"))
     since = call.request.headers.get("last-event-id") or next(filter(None, stated), None)
     position = (
-        None if since is None else await bridge.run(event_filter.resume_position, call.node.repository, since)
+        None
+        if since is None
+        else await bridge.run(event_filter.resume_position, call.node.repository, since)
     )
     past = min(query.integer("last", 0, 0) or 0, MAX_PAST_EVENTS) if position is None else 0
-    return EventStream(_generate_events(call, event_filter, position, past), keepalive_interval(call))
+    return EventStream(
+        _generate_events(call, event_filter, position, past), keepalive_interval(call)
+    )
 
 
 def _validate_event_type(text: str) -> str:
@@ -227,10 +237,18 @@ async def _generate_events(
         watch = StreamWatcher(call, listener)
         reader = _EventProducer(call, event_filter, position)
         yield reader.initial_event()
-        for event in [reader.reset_event()] if position == _LOST_POSITION else await reader.past_events(past):
+        for event in (
+            [reader.reset_event()]
+            if position == _LOST_POSITION
+            else await reader.past_events(past)
+        ):
             yield event
         while (wakeup := await watch.next_wakeup(waits=not reader.is_behind)) is not None:
-            events = chain(await reader.read_file_events(), reader.sync_cycle_events(), reader.transient_events())
+            events = chain(
+                await reader.read_file_events(),
+                reader.sync_cycle_events(),
+                reader.transient_events(),
+            )
             if not await watch.may_send():
                 return
             for event in events:
@@ -255,7 +273,8 @@ class _EventProducer:
         self._feed = _feed_readers[node.bus]
         self._last_cycle = node.sync_stats.number
         self._last_transient = node.transient_events.number
-        # `_LOST_POSITION` stays until the reset, so a client that has only the greeting is still lost.
+        # `_LOST_POSITION` stays until the reset, so a client that has only the greeting is still
+        # lost.
         self._position = node.repository.head.seq if position is None else position
 
     def initial_event(self) -> bytes:
@@ -329,7 +348,9 @@ class _EventProducer:
     def _may_receive(self, one: TransientEvent) -> bool:
         """Whether the client may receive a transient event. Pathless ones require full root."""
         if isinstance(one.payload, LinksUsed):
-            return self._filter.accepts(one.kind) and self._filter.accepts_path(one.payload.links[0].path)
+            return self._filter.accepts(one.kind) and self._filter.accepts_path(
+                one.payload.links[0].path
+            )
         return self._is_unrestricted_root and self._filter.accepts_pathless(one.kind)
 
     async def metrics_events(self) -> list[bytes]:
@@ -356,5 +377,7 @@ class _EventProducer:
 
     def _format(self, kind: str, now_ms: int, payload: object) -> bytes:
         return format_event(
-            kind, encode_envelope(kind, self._current_event_id(), now_ms, payload), self._current_event_id()
+            kind,
+            encode_envelope(kind, self._current_event_id(), now_ms, payload),
+            self._current_event_id(),
         )

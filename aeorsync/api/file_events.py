@@ -176,7 +176,9 @@ class FileEvent:
     def serialized(self) -> bytes:
         """The serialized event, cached for all streams."""
         root = "" if self.head is None else self.head.root.hex()
-        payload = VersionsPayload(self.versions) if self.versions else EntriesPayload(self.entries, root)
+        payload = (
+            VersionsPayload(self.versions) if self.versions else EntriesPayload(self.entries, root)
+        )
         data = encode_envelope(self.kind, self.event_id, self.now_ms, payload)
         return format_event(self.kind, data, self.event_id)
 

@@ -50,7 +50,10 @@ def retained_versions(draft: Draft, path: TreePath, replaced: Iterable[Version])
 
 def _is_retained(draft: Draft, key: bytes, version: Version) -> bool:
     record_keys = past.replaced_version_key(key, version), discarded_version_key(key, version.id)
-    return any(record_key is not None and draft.entry(record_key) is not None for record_key in record_keys)
+    return any(
+        record_key is not None and draft.entry(record_key) is not None
+        for record_key in record_keys
+    )
 
 
 def describe_past_version(path: TreePath, found: PastVersion) -> Kept:

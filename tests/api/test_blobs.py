@@ -178,7 +178,7 @@ def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Brow
 
     budget = call.here.node.limits.budget
     budget.available = 10_000
-    with patch("aeorsync.api.bodies.frames._GROUP", 1):
+    with patch("aeorsync.api.bodies.frames._MIN_GROUP_BYTES", 1):
         assert call.status("POST", "/blobs/chunks", content=body(), headers=FRAMES) == 429
     assert budget.available == 10_000
 

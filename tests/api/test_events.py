@@ -15,7 +15,7 @@ from starlette.types import Message, Send
 
 from aeorsync.api import events, file_events
 from aeorsync.api.app import App
-from aeorsync.api.file_events import EventEntry, FileEvent, EventPage
+from aeorsync.api.file_events import EventEntry, EventPage, FileEvent
 from aeorsync.api.operations import stats
 from aeorsync.api.web import sse, startup_gate
 from aeorsync.api.web.startup_gate import StartupGate

@@ -156,7 +156,7 @@ async def test_unreachable_leader_gives_a_clear_error(
         assert (reply.status_code, reply.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
         return reply.json()["error"]
 
-    monkeypatch.setattr("aeorsync.api.forwarding._SILENCE_S", 0)
+    monkeypatch.setattr("aeorsync.api.forwarding._EMPTY_STREAM_S", 0)
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
         both.other.here.node.leader.address = f"http://127.0.0.1:{deaf.getsockname()[1]}"

@@ -166,7 +166,9 @@ def test_fetch_of_too_many_paths_is_rejected_without_reading_the_rest() -> None:
 
     with pytest.raises(TooLargeError):
         fetch._requested_items(FetchRequest(paths=cast("list[str]", paths())))
-    assert len(fetch._requested_items(FetchRequest(paths=["/a"] * 2 * limits.MAX_FETCH_ITEMS))) == 1
+    assert (
+        len(fetch._requested_items(FetchRequest(paths=["/a"] * 2 * limits.MAX_FETCH_ITEMS))) == 1
+    )
 
 
 @pytest.mark.parametrize(("rule", "is_told"), [(READS, True), ({"/team/**": "crudl---"}, False)])

@@ -37,7 +37,9 @@ class Files:
         fields = [(b"content-length", b"%d" % SIZE)]
         node = cast("Any", SimpleNamespace())
         try:
-            await FileResponse(200, fields, pieces.read_batch(), pieces, node)(scope, receive, send)
+            await FileResponse(200, fields, pieces.read_batch(), pieces, node)(
+                scope, receive, send
+            )
         finally:
             self.ended.set()
 

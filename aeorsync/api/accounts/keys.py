@@ -217,7 +217,9 @@ async def list_all_keys(call: Call) -> Json[KeysReply]:
 async def revoke_key_as_admin(call: Call) -> Json[KeyRevoked]:
     """Revoke any API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
-    return await commit_revocation(call, uuid_path_parameter(call, "key_id"), with_descendants=with_descendants)
+    return await commit_revocation(
+        call, uuid_path_parameter(call, "key_id"), with_descendants=with_descendants
+    )
 
 
 @routes.add(
@@ -308,7 +310,9 @@ def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
     return user_id
 
 
-async def commit_revocation(call: Call, key_id: UUID, *, with_descendants: bool) -> Json[KeyRevoked]:
+async def commit_revocation(
+    call: Call, key_id: UUID, *, with_descendants: bool
+) -> Json[KeyRevoked]:
     """Revoke a key that the caller may revoke, and optionally its descendants.
 
     Raises:

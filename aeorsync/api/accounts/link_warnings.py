@@ -49,7 +49,9 @@ def _active_links(
     """Yield the path of each link that works now, and whether it is an upload link."""
     with node.repository.view() as view:
         for key in keys:
-            if (link := key.public_link) is not None and not is_link_path_hidden(key, caller.access):
+            if (link := key.public_link) is not None and not is_link_path_hidden(
+                key, caller.access
+            ):
                 use = node.accounts.public_links.use(key.key_id)
                 if link_state(node, view, key, link, use) == "open":
                     yield TreePath(link.path), link.hand_in

@@ -91,7 +91,9 @@ async def refresh_token(call: Call) -> Json[TokenReply]:
     return _token_response(call, record, next_token)
 
 
-def _key_of_refresh_token(accounts: Accounts, token: RefreshToken, now_ms: int) -> KeyRecord | None:
+def _key_of_refresh_token(
+    accounts: Accounts, token: RefreshToken, now_ms: int
+) -> KeyRecord | None:
     """Return the key of a refresh token's login session, or None if it is no longer valid."""
     session = accounts.chains.get(token)
     record = None if session is None else accounts.by_id(session.key_id)

@@ -125,7 +125,9 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if not node.sharing.is_enabled:
         raise DeniedError("public links are turned off at this node")
     _validate_link_request(request)
-    created = await bridge.run(_check_shared_entry, node, call.caller.access, path, hand_in=request.hand_in)
+    created = await bridge.run(
+        _check_shared_entry, node, call.caller.access, path, hand_in=request.hand_in
+    )
     title = delegation.check_label((request.title or "").strip()) or public_links.default_title(
         path
     )
@@ -247,7 +249,9 @@ def link_item(
     )
 
 
-def link_state(node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse) -> LinkStatus:
+def link_state(
+    node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUse
+) -> LinkStatus:
     """Return the state of a link in a view of the tree."""
     is_used_up = link.downloads is not None and use.downloads >= link.downloads
     if not record.usable(node.wall.now_ms()) or is_used_up or not node.accounts.has_user(record):

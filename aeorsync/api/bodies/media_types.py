@@ -102,7 +102,9 @@ def to_header_value(stored_type: str) -> bytes:
     return (stored_type if _HEADER_SAFE.match(stored_type) else UNKNOWN).encode("ascii")
 
 
-def headers_for_browser(fields: list[tuple[bytes, bytes]], data: bytes) -> list[tuple[bytes, bytes]]:
+def headers_for_browser(
+    fields: list[tuple[bytes, bytes]], data: bytes
+) -> list[tuple[bytes, bytes]]:
     """Adjust a file's headers for display in a browser, by declaring UTF-8 text as such.
 
     Without a charset, browsers assume a legacy encoding. Markdown is served as plain text, because

@@ -305,7 +305,9 @@ async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T
             return await read()
         except LostChunkError as error:
             fetch = node.member.source.fetch_chunks
-            if _is_refetch_futile(node, tried, error) or not await fetch(error.chunks, error.ahead):
+            if _is_refetch_futile(node, tried, error) or not await fetch(
+                error.chunks, error.ahead
+            ):
                 text = f"{error.message}, and no peer that can be reached could give it"
                 raise LostChunkError(text, error.chunks) from error
             tried.update(error.chunks)

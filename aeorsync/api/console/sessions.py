@@ -12,7 +12,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.accounts.invitations import redeem_code
-from aeorsync.api.accounts.logins import verify_login_key, require_valid_key
+from aeorsync.api.accounts.logins import require_valid_key, verify_login_key
 from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller

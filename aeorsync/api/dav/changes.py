@@ -142,7 +142,16 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
     status=201,
     also=(204,),
     errors=(*ERRORS, TooLargeError, MediaTypeError),
-    parameters=(*CONDITIONS, IF, AGENT, _TIME, _CHECKSUM, _LENGTH, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY),
+    parameters=(
+        *CONDITIONS,
+        IF,
+        AGENT,
+        _TIME,
+        _CHECKSUM,
+        _LENGTH,
+        *CHECKSUM_HEADERS,
+        IDEMPOTENCY_KEY,
+    ),
     takes_bytes=True,
     tells=(ETAG,),
 )

@@ -233,7 +233,11 @@ def inside(
 
 
 def _is_entered(view: View, path: TreePath, access: Access) -> bool:
-    return view.has_inside(to_key(path)) and access.may_enter(path) and not path.startswith(HIDDEN_PREFIX)
+    return (
+        view.has_inside(to_key(path))
+        and access.may_enter(path)
+        and not path.startswith(HIDDEN_PREFIX)
+    )
 
 
 def _visible_resource(

@@ -110,7 +110,9 @@ async def apply_batch(call: Call) -> Json[BatchResults]:
         submitted = [_submit_change(steps, label, prepared.get(label)) for label in labels]
         results.extend([await _await_batch_result(one) for one in submitted])
 
-    await commit_in_groups(call, {label: _change_extent(one) for label, one in requested.items()}, commit_group)
+    await commit_in_groups(
+        call, {label: _change_extent(one) for label, one in requested.items()}, commit_group
+    )
     return json_response(BatchResults(results))
 
 
@@ -132,7 +134,9 @@ def _validate_batch(requested: list[BatchChange]) -> None:
             raise BadRequestError(f"{text}; nothing was changed")
 
 
-async def _prepare_changes(call: Call, requested: dict[str, BatchChange]) -> dict[str, _PreparedChange]:
+async def _prepare_changes(
+    call: Call, requested: dict[str, BatchChange]
+) -> dict[str, _PreparedChange]:
     """Return the operation, or the error, for each change by label."""
     prepared: dict[str, _PreparedChange] = {}
     rest = iter(requested.items())

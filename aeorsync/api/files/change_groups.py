@@ -4,7 +4,8 @@ The cost of a change is proportional to the number of entries in the directory, 
 request is. A request with many changes therefore applies them in groups, and each group starts
 after the previous one has committed:
 
-- A group touches at most `MAX_GROUP_ENTRIES` entries, so the writer thread is soon free for other requests.
+- A group touches at most `MAX_GROUP_ENTRIES` entries, so the writer thread is soon free for other
+requests.
 - A larger change forms its own group. It is prepared outside the writer thread, in a walk slot of
   its caller, and counts toward that caller's memory (`prepare_if_large`).
 - A change to a path that an earlier change adds to starts a new group, since its size may change.
@@ -44,7 +45,9 @@ class ChangeExtent(NamedTuple):
 
 
 async def commit_in_groups(
-    call: Call, changes: Mapping[str, ChangeExtent], commit_group: Callable[[Call, list[str]], Awaitable[None]]
+    call: Call,
+    changes: Mapping[str, ChangeExtent],
+    commit_group: Callable[[Call, list[str]], Awaitable[None]],
 ) -> None:
     """Call ``commit_group`` with the labels of each group in order.
 

@@ -13,8 +13,13 @@ from typing import Final, Literal
 from msgspec import UNSET
 
 from aeorsync.api.files import json_patch
-from aeorsync.api.files.change_groups import ChangeExtent, commit_in_groups, prepare_if_large, result_or_error
-from aeorsync.api.files.uploads import WRITE_CONDITIONS, MODE_HEADER, MTIME_HEADER
+from aeorsync.api.files.change_groups import (
+    ChangeExtent,
+    commit_in_groups,
+    prepare_if_large,
+    result_or_error,
+)
+from aeorsync.api.files.uploads import MODE_HEADER, MTIME_HEADER, WRITE_CONDITIONS
 from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.parameters import Query

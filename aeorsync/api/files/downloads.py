@@ -167,7 +167,12 @@ def _version_id(query: Query) -> str | None:
     tells=FILE_HEADERS,
 )
 @routes.add(
-    "GET", "/files", access=Access.USER, reply=Listing, parameters=_QUERY_PARAMETERS, sees=Revisions.ALL
+    "GET",
+    "/files",
+    access=Access.USER,
+    reply=Listing,
+    parameters=_QUERY_PARAMETERS,
+    sees=Revisions.ALL,
 )
 async def list_root(call: Call) -> Response:
     """List the root folder."""

@@ -253,7 +253,9 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
         request, items = await bridge.run(_read_fetch_request, call, memory, body)
         call.memory.reserve(_SEND_BUFFER_BYTES + _ITEM_COST * len(items))
     node = call.node
-    is_long = len(items) > MIN_INLINE_ROWS or any(item.range.mode in _SCANNING_MODES for item in items)
+    is_long = len(items) > MIN_INLINE_ROWS or any(
+        item.range.mode in _SCANNING_MODES for item in items
+    )
     planning = partial(_plan_items, node, call.caller, request, items)
     plan = await with_async_recovery(
         node, partial(call.run_queued if is_long else bridge.run, planning)
@@ -293,7 +295,9 @@ def _requested_items(request: FetchRequest) -> list[FetchItem]:
 # Planning
 
 
-def _plan_items(node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]) -> _Plan:
+def _plan_items(
+    node: Node, caller: Caller, request: FetchRequest, items: list[FetchItem]
+) -> _Plan:
     """Plan all items from one view of the tree. Blocking."""
     plan: _Plan = []
     remaining, scan_budget = request.max_bytes, _ScanBudget(limits.MAX_FETCH)
@@ -326,7 +330,9 @@ def _check_scan_size(view: View, caller: Caller, items: list[FetchItem]) -> None
         bridge.raise_if_cancelled()
         visible = None
         with suppress(AeorError):  # planning reports the error
-            visible = resolve.resolve_entry(view, paths.parse(item.path), access=caller.access).visible
+            visible = resolve.resolve_entry(
+                view, paths.parse(item.path), access=caller.access
+            ).visible
         size = 0 if visible is None else visible.winner.content.size
         if item.range.mode == "lines" and item.range.end is not None:
             size = min(size, max(0, item.range.end))  # a line has at least one byte
@@ -350,7 +356,9 @@ def _plan_item(
     max_stop = stop if item.max_bytes is None else start + item.max_bytes
     if item.range.mode == "json_pointer" and max_stop < stop:
         raise TooLargeError(f"the value in {path} is over {item.max_bytes} bytes")
-    return _PlannedItem(item, path, found.entry, version, start, min(stop, max_stop), max_stop < stop)
+    return _PlannedItem(
+        item, path, found.entry, version, start, min(stop, max_stop), max_stop < stop
+    )
 
 
 def _span_offsets(
@@ -467,7 +475,9 @@ def _stream_items_response(
             item = planned.item
             yield _encode(_to_failed_item(planned, item.path if item.id is None else item.id))
         else:
-            yield from _stream_with_content(reader, planned, _encode(_to_fetched_item(node, planned)))
+            yield from _stream_with_content(
+                reader, planned, _encode(_to_fetched_item(node, planned))
+            )
     has_errors = any(isinstance(planned, _PlanningFailure) for planned in plan)
     yield b'],"has_errors":' + _encode(has_errors) + b"}"
 

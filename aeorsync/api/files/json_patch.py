@@ -119,7 +119,9 @@ async def _store_merged_document(
         document = await with_recovery(node, _read_document, node.tree, old.version.content)
     work = partial(_patch_and_store, patch, depth, node.repository, document)
     return await (
-        call.run_queued(work) if len(patch) + len(document or b"") > _MAX_UNQUEUED_BYTES else bridge.run(work)
+        call.run_queued(work)
+        if len(patch) + len(document or b"") > _MAX_UNQUEUED_BYTES
+        else bridge.run(work)
     )
 
 

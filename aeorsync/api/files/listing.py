@@ -145,7 +145,9 @@ class NameFilter:
                 yield from self._matches_along_path(key, data, folded.split("\0"), before)
             before = key
 
-    def _matches_along_path(self, key: bytes, data: bytes, folded: list[str], before: bytes) -> Iterator[Child]:
+    def _matches_along_path(
+        self, key: bytes, data: bytes, folded: list[str], before: bytes
+    ) -> Iterator[Child]:
         names = key.split(b"\0")
         # A folder directly precedes its contents, so the parents of `before` are already done.
         pairs = zip(names, before.split(b"\0"), strict=False)
@@ -281,7 +283,9 @@ def list_folder(
     order = SortOrder(options.sort, options.is_descending, options.limit, options.offset)
     with node.limits.walks.inline_row_limit(memory.owner, access, MAX_INLINE_ROWS) as max_rows:
         # A search may read far more rows than it finds.
-        found = [] if options.name else list(islice(_walk_rows(view, folder, options), max_rows + 1))
+        found = (
+            [] if options.name else list(islice(_walk_rows(view, folder, options), max_rows + 1))
+        )
         if options.name or len(found) > max_rows:
             return LargeFolderListing(
                 node,
@@ -315,13 +319,19 @@ def _relative_path(folder: TreePath, path: TreePath) -> str:
 
 
 def _walk_rows(
-    view: View, folder: TreePath, options: ListingOptions, start: bytes = b"", max_rows: int | None = None
+    view: View,
+    folder: TreePath,
+    options: ListingOptions,
+    start: bytes = b"",
+    max_rows: int | None = None,
 ) -> Iterator[Child]:
     """Yield the rows after a key in tree order, up to ``max_rows`` (`limit_rows`)."""
     if options.name is not None:
         items = view.walk(folder, after=start)
         before = start or paths.to_key(folder)
-        found = options.name.rows(items if max_rows is None else limit_rows(items, max_rows), before)
+        found = options.name.rows(
+            items if max_rows is None else limit_rows(items, max_rows), before
+        )
         if is_in_store(view, folder):
             return found
         return (row for row in found if not is_in_store(view, row.path))  # encrypted names
@@ -464,7 +474,8 @@ class LargeFolderListing(Response):
     rows of the page are then read again in batches and sent.
 
     The client sees the folder as it was when the walk began. If sending takes longer than
-    `VIEW_HOLD_S`, the remaining rows are sent in their current state, and deleted rows are omitted.
+    `VIEW_HOLD_S`, the remaining rows are sent in their current state, and deleted rows are
+    omitted.
 
     ``cache_key`` identifies the rows in a view and their order; see `SortedFolders`. ``rows``
     yields all rows, and blocks.
@@ -533,7 +544,9 @@ class LargeFolderListing(Response):
         before = b""
         for at in range(0, len(page), _ROWS_PER_BATCH):
             with held.now() as view:
-                found = (_row_for_sort_key(view, key, skip) for key in page[at : at + _ROWS_PER_BATCH])
+                found = (
+                    _row_for_sort_key(view, key, skip) for key in page[at : at + _ROWS_PER_BATCH]
+                )
                 part = b",".join(_encode(self._item(row)) for row in found if row is not None)
             if part:
                 yield before + part
@@ -569,7 +582,9 @@ class _SortKeys:
 
     def _reserve_memory(self) -> None:
         if self.order.stop is not None and not self._is_partial:
-            self._is_partial = self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
+            self._is_partial = (
+                self._reserved >= MAX_SORTED_KEYS_BYTES or not self.share.try_reserve(MIB)
+            )
             if not self._is_partial:
                 self._reserved += MIB
                 return

@@ -198,7 +198,8 @@ async def _search_all_nodes(
         return await node.limits.walks.run(find, call.memory.owner)
 
     own, peer_results = await asyncio.gather(
-        search_this_node(), asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values()))
+        search_this_node(),
+        asyncio.gather(*(_search_peer(remote, body) for remote in remotes.values())),
     )
     reasons = {
         remote: found

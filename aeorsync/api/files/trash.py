@@ -96,7 +96,9 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     if paging is not None:
-        return await walk_response(call, partial(_deleted_page, call.node, path, name, paging, access))
+        return await walk_response(
+            call, partial(_deleted_page, call.node, path, name, paging, access)
+        )
     return await walk_response(
         call, partial(_list_deleted, call.node, path, name, limit or 0, access)
     )
@@ -209,7 +211,9 @@ def _tombstones(
             yield at, version
 
 
-def _deleted_item(view: View, access: rules.Access, path: TreePath, version: Version) -> DeletedItem:
+def _deleted_item(
+    view: View, access: rules.Access, path: TreePath, version: Version
+) -> DeletedItem:
     moved_to = readable_target(view, path, access)
     return DeletedItem(
         path=path,

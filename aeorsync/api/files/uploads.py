@@ -1,9 +1,9 @@
 """`PUT /files/{path}`: stores a file as a new version of its path.
 
-The writer thread stores and commits a body of at most `MAX_SMALL_BODY` bytes in one operation. A larger
-body is chunked and stored as it arrives: one piece is stored while the next is received, so memory
-use is bounded for any size. The version is committed and becomes visible only after the whole body
-has arrived and matches the checksums in the request.
+The writer thread stores and commits a body of at most `MAX_SMALL_BODY` bytes in one operation. A
+larger body is chunked and stored as it arrives: one piece is stored while the next is received, so
+memory use is bounded for any size. The version is committed and becomes visible only after the
+whole body has arrived and matches the checksums in the request.
 """
 
 import asyncio
@@ -227,7 +227,14 @@ class UploadBody:
     status=201,
     tells=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),
-    parameters=(*WRITE_CONDITIONS, MTIME_HEADER, MODE_HEADER, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY, FORK),
+    parameters=(
+        *WRITE_CONDITIONS,
+        MTIME_HEADER,
+        MODE_HEADER,
+        *CHECKSUM_HEADERS,
+        IDEMPOTENCY_KEY,
+        FORK,
+    ),
     takes_bytes=True,
     sees=Revisions.FORKS,
 )
@@ -281,7 +288,7 @@ async def receive_file(call: Call, body: UploadBody) -> tuple[bytes, Callable[[]
         call.add_to_digest(head)
         # Storing it in the writer thread saves a thread hop and a future.
         return head, lambda: repository.store_small(head, is_ours=False)
-    content = await _receive(repository.upload(), head, body, call.memory)
+    content = await _store_streamed_body(repository.upload(), head, body, call.memory)
     call.add_to_digest(content.hash)
     return head, lambda: content
 
@@ -317,7 +324,7 @@ def _write_operation(
     return lambda draft: around(draft, operation)
 
 
-async def _receive(
+async def _store_streamed_body(
     upload: Upload, head: bytes, body: UploadBody, memory: MemoryReservation
 ) -> Content:
     """Store a body as it arrives, in smaller pieces if memory is low.

@@ -20,7 +20,13 @@ import msgspec
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN_PREFIX
-from aeorsync.api.files.uploads import CHECKSUM_HEADERS, MTIME_HEADER, UploadBody, reject_unsupported_body, receive_file
+from aeorsync.api.files.uploads import (
+    CHECKSUM_HEADERS,
+    MTIME_HEADER,
+    UploadBody,
+    receive_file,
+    reject_unsupported_body,
+)
 from aeorsync.api.public_links.visits import (
     AUTH_HEADERS,
     HOME,

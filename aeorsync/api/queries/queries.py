@@ -208,7 +208,9 @@ def _page_by_name(
         return Listing(items=_items(node, question, rows), limit=page.limit, next=last)
 
     with node.tree.view() as view:
-        return page_response(node, view, make, page.limit + MAX_INLINE_ROWS, (share, question.access))
+        return page_response(
+            node, view, make, page.limit + MAX_INLINE_ROWS, (share, question.access)
+        )
 
 
 def _sorted_page(

@@ -146,7 +146,9 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
     assert helper.asked == [{piece.id}]
 
 
-def send(call: Browser, read: sending.ReadFromOffset, sent: list[Message], *, leaves: bool) -> None:
+def send(
+    call: Browser, read: sending.ReadFromOffset, sent: list[Message], *, leaves: bool
+) -> None:
     """Send a file to a client that stays connected or disconnects."""
     source = sending.ResumableReader(read, 0, batch=10)
     response = sending.FileResponse(200, [], source.read_batch(), source, call.here.node)

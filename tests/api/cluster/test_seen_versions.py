@@ -106,7 +106,7 @@ def test_earlier_content_of_a_path_is_reported_as_older(call: Browser) -> None:
 def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
     call: Browser, monkeypatch: pytest.MonkeyPatch, large: int
 ) -> None:
-    monkeypatch.setattr("aeorsync.api.files.change_groups.LARGE", large)
+    monkeypatch.setattr("aeorsync.api.files.change_groups.MAX_GROUP_ENTRIES", large)
     held = {name: write(call, f"/{name}", name) for name in ("d/a", "d/e/b", "d/z", "top", "c")}
     changes = [{"op": "delete", "path": path, "recursive": True} for path in ("/d", "/top")]
     headers = {"X-AeorSync-Confirmed": "true"}

@@ -11,7 +11,7 @@ import pytest
 from blake3 import blake3
 from starlette.types import Message
 
-from aeorsync.api.files.uploads import PIECE_SIZE, MAX_SMALL_BODY
+from aeorsync.api.files.uploads import MAX_SMALL_BODY, PIECE_SIZE
 from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
