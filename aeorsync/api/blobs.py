@@ -39,7 +39,7 @@ from aeorsync.api.bodies.frames import (
     framed_response,
     read_frames,
 )
-from aeorsync.api.bodies.sending import with_recovery
+from aeorsync.api.bodies.streaming import with_recovery
 from aeorsync.api.files.downloads import FILE_HEADERS, get_version
 from aeorsync.api.files.uploads import (
     PIECE_SIZE,

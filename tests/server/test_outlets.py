@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.sending import FileResponse, ResumableReader
+from aeorsync.api.bodies.streaming import FileResponse, ResumableReader
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import socket_writer
 from aeorsync.runtime.socket_writer import SocketWriter

@@ -27,7 +27,7 @@ from aeorsync.api.bodies.frames import (
     requested_encoding,
     wants_frames,
 )
-from aeorsync.api.bodies.sending import BatchSink, FileResponse
+from aeorsync.api.bodies.streaming import BatchSink, FileResponse
 from aeorsync.api.cluster.diff import PROJECTED_MAX, projected_json_size
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions

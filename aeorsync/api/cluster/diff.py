@@ -27,7 +27,7 @@ from aeorsync.api.bodies.frames import (
     requested_encoding,
     wants_frames,
 )
-from aeorsync.api.bodies.sending import with_async_recovery, with_recovery
+from aeorsync.api.bodies.streaming import with_async_recovery, with_recovery
 from aeorsync.api.cluster.members import admit_caller, note_pull, require_not_away, scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query

@@ -6,7 +6,7 @@ from typing import Final
 from starlette.responses import Response
 from starlette.types import Scope
 
-from aeorsync.api.bodies.sending import FileResponse, with_recovery
+from aeorsync.api.bodies.streaming import FileResponse, with_recovery
 from aeorsync.api.dav import propfind, resources
 from aeorsync.api.dav.clients import (
     AGENT,

@@ -12,7 +12,7 @@ from functools import partial
 from starlette.responses import Response
 
 from aeorsync.api.bodies import media_types
-from aeorsync.api.bodies.sending import (
+from aeorsync.api.bodies.streaming import (
     BATCH_BYTES,
     BATCHES_IN_MEMORY,
     SMALL_BATCH_BYTES,

@@ -18,7 +18,11 @@ from typing import Annotated, Any, Literal
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import BlockingFileReader, stream_in_threads, with_async_recovery
+from aeorsync.api.bodies.streaming import (
+    BlockingFileReader,
+    stream_in_threads,
+    with_async_recovery,
+)
 from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, MemoryReservation

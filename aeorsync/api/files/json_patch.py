@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from weakref import WeakValueDictionary
 
-from aeorsync.api.bodies.sending import with_recovery
+from aeorsync.api.bodies.streaming import with_recovery
 from aeorsync.api.files import uploads
 from aeorsync.api.files.uploads import UploadRequest
 from aeorsync.api.request import etag_headers

@@ -27,7 +27,7 @@ from msgspec import UNSET, UnsetType
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.sending import stream_in_threads
+from aeorsync.api.bodies.streaming import stream_in_threads
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.request.paging import AFTER, Paging, limit_rows, page_response, tree_key_of
 from aeorsync.api.request.parameters import Query

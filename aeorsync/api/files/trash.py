@@ -16,7 +16,7 @@ from itertools import chain
 
 from starlette.responses import Response
 
-from aeorsync.api.bodies.sending import with_recovery
+from aeorsync.api.bodies.streaming import with_recovery
 from aeorsync.api.files import downloads
 from aeorsync.api.files.resolve import resolve_entry
 from aeorsync.api.request import permissions

@@ -34,7 +34,7 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 import msgspec
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import BlockingFileReader, stream_in_threads
+from aeorsync.api.bodies.streaming import BlockingFileReader, stream_in_threads
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import HIDDEN_PREFIX
 from aeorsync.api.request.parameters import Query

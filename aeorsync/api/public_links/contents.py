@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.bodies.sending import with_recovery
+from aeorsync.api.bodies.streaming import with_recovery
 from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, build_read_response
 from aeorsync.api.files.listing import HIDDEN_PREFIX, ListingOptions

@@ -26,7 +26,7 @@ from dataclasses import dataclass
 
 from starlette.responses import Response
 
-from aeorsync.api.bodies.sending import FileResponse
+from aeorsync.api.bodies.streaming import FileResponse
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import ETAG, Parameter
 from aeorsync.core import etags

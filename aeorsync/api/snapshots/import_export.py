@@ -18,7 +18,7 @@ from msgspec import UNSET, UnsetType
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response, StreamingResponse
 
-from aeorsync.api.bodies.sending import BlockingFileReader, next_batch, stream_in_threads
+from aeorsync.api.bodies.streaming import BlockingFileReader, next_batch, stream_in_threads
 from aeorsync.api.operations.jobs import publish_event
 from aeorsync.api.request import revision
 from aeorsync.api.request.parameters import Query

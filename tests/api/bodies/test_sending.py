@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from starlette.types import Message
 
-from aeorsync.api.bodies import sending
+from aeorsync.api.bodies import streaming
 from aeorsync.core.auth.tokens import SYNC
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import TreePath
@@ -147,11 +147,11 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
 
 
 def send(
-    call: Browser, read: sending.ReadFromOffset, sent: list[Message], *, leaves: bool
+    call: Browser, read: streaming.ReadFromOffset, sent: list[Message], *, leaves: bool
 ) -> None:
     """Send a file to a client that stays connected or disconnects."""
-    source = sending.ResumableReader(read, 0, batch=10)
-    response = sending.FileResponse(200, [], source.read_batch(), source, call.here.node)
+    source = streaming.ResumableReader(read, 0, batch=10)
+    response = streaming.FileResponse(200, [], source.read_batch(), source, call.here.node)
 
     async def take(message: Message) -> None:
         sent.append(message)
@@ -192,7 +192,7 @@ def test_sending_resumes_at_the_right_offset_after_a_chunk_is_repaired() -> None
                 raise LostChunkError("a chunk is lost", [b"x"])
             yield data[at : at + 10]
 
-    source = sending.ResumableReader(read, 4)
+    source = streaming.ResumableReader(read, 4)
     got = source.read_batch()
     with pytest.raises(LostChunkError):
         source.read_batch()

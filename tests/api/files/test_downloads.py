@@ -4,7 +4,7 @@ from urllib.parse import unquote
 
 import pytest
 
-from aeorsync.api.bodies import sending
+from aeorsync.api.bodies import streaming
 from tests.api.asking import link, listed, problem, put
 from tests.api.conftest import Browser
 
@@ -91,7 +91,7 @@ def test_missing_path_is_not_found(still: Browser, path: str) -> None:
 
 
 def test_one_range_of_bytes_is_served(call: Browser) -> None:
-    size = 2 * sending.BATCH_BYTES + 9
+    size = 2 * streaming.BATCH_BYTES + 9
     data = (bytes(range(251)) * (size // 250))[:size]
     put(call, "/a", data)
     for asked, start, stop in (

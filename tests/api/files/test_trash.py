@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.bodies import sending
+from aeorsync.api.bodies import streaming
 from aeorsync.api.files import trash
 from aeorsync.core import paths
 from aeorsync.core.hashing import chunk_id
@@ -84,7 +84,7 @@ def test_restore_is_stale_if_the_path_changes_concurrently(
     call: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     delete(call, "/a")
-    rescued = sending.with_recovery
+    rescued = streaming.with_recovery
 
     async def overtaken(node, *rest):  # type: ignore[no-untyped-def]
         found = await rescued(node, *rest)
