@@ -290,8 +290,8 @@ def _edited_from(newer: Version, older: Version) -> bool:
 def fresh_versions(ours: Entry | None, theirs: Entry) -> Sequence[Version]:
     """Return the versions of ``theirs`` that are neither in ``ours`` nor ancestors of ours.
 
-    A version that shares its dot with one of ours but differs from it counts as fresh. This
-    happens after a database was copied, and joining will separate the two.
+    A version that shares its dot with one of ours but differs from it counts as new. This happens
+    after a database was copied, and joining will separate the two.
     """
     if ours is None:
         return theirs.versions

@@ -37,7 +37,7 @@ class Serial(NamedTuple):
 
 
 def revokes(revoked: int, shown: int) -> bool:
-    """Whether revoking the serial ``revoked`` also revokes the serial ``shown``."""
+    """Whether revoking the serial ``revoked`` also revokes the serial ``presented``."""
     was, now = Serial.of(revoked), Serial.of(shown)
     is_of_node = was.node_id == now.node_id != 0
     return revoked == shown or (is_of_node and was.key_made >= now.key_made)
