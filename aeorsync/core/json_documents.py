@@ -153,10 +153,10 @@ def resolve_pointer(document: bytes, pointer: str) -> bytes:
     exist.
     """
     if pointer and not pointer.startswith("/"):
-        raise BadRequestError("a JSON pointer is empty or begins with a slash")
+        raise BadRequestError("a JSON pointer must be empty or begin with a slash")
     names = pointer.split("/")[1:]
     if len(names) > MAX_NAMES:
-        raise BadRequestError(f"a JSON pointer has at most {MAX_NAMES} names")
+        raise BadRequestError(f"a JSON pointer may have at most {MAX_NAMES} names")
     value = document.strip()
     for name in names:
         found = _get_child(value, _unescape(name))

@@ -193,8 +193,8 @@ def parse_folder(text: str) -> TreePath:
     inner = text.removesuffix("**")
     if not _WILD.isdisjoint(inner):
         raise BadRequestError(
-            f"{text[:_MAX_SHOWN]!r}: a policy is for a folder and all that is in it, as /photos;"
-            " its name may have none of * ? [ ] { } \\ !"
+            f"{text[:_MAX_SHOWN]!r}: a policy applies to a folder and its contents, such as "
+            f"/photos; the name must not contain * ? [ ] {{ }} \\ !"
         )
     return parse(inner)
 

@@ -84,8 +84,8 @@ class Verb(Enum):
 class Base(Enum):
     """The state that the client names as the base of its upload or deletion."""
 
-    AGREED = "what was agreed"
-    REMOTE = "what the server has now"
+    AGREED = "the synced state"
+    REMOTE = "the current remote state"
     NOTHING = "nothing"
 
 

@@ -24,7 +24,8 @@ def check_schedule(expression: str) -> str:
     """Check that a cron expression has five fields and can match a time. Return it."""
     if len(expression) > MAX_EXPRESSION or len(expression.split()) != _FIELDS:
         raise BadRequestError(
-            "a schedule has five fields: minute, hour, day, month, weekday; like 0 3 * * *"
+            "a schedule must have five fields (minute, hour, day, month, weekday), such as 0 "
+            "3 * * *"
         )
     next_ms(expression, 0)
     return expression
@@ -40,7 +41,7 @@ def next_ms(expression: str, after_ms: int) -> int:
     try:
         due = next(CronSim(expression, start))
     except CronSimError as error:
-        raise BadRequestError(f"the schedule cannot be read: {error}") from error
+        raise BadRequestError(f"the schedule is invalid: {error}") from error
     except StopIteration as error:
         raise BadRequestError("the schedule is never due") from error
     return round((due - _EPOCH).total_seconds() * 1000)

@@ -247,7 +247,7 @@ def parse_entry(data: bytes) -> Entry:
     except UNREADABLE as error:
         raise BadRequestError(f"not an entry: {error}") from error
     if not 1 <= len(entry.versions) <= MAX_VERSIONS:
-        raise BadRequestError(f"an entry holds 1 to {MAX_VERSIONS} versions")
+        raise BadRequestError(f"an entry must have 1 to {MAX_VERSIONS} versions")
     for version in entry.versions:
         check_version(version)
     if len(entry.versions) > 1:
@@ -340,7 +340,7 @@ def _reference_problem(kind: int, content: Content) -> str:
     if kind == Kind.SYMLINK and content.refs:
         return "a symlink has no chunks"
     if len(content.refs) % REF_SIZE or len(content.refs) > MAX_REFS * REF_SIZE:
-        return "the reference list is torn or too long"
+        return "the reference list is truncated or too long"
     if kind == Kind.FILE and _total_referenced_size(content.refs) != content.size:
         return "the references do not add up to the size"
     return ""

@@ -48,7 +48,7 @@ def check_writer_policies(table: PolicyTable) -> None:
     for node_id in {0, *named}:
         layers = _permission_layers(table, node_id)
         if deep := layers.get(_TOO_DEEP):
-            text = f"{deep[0]} lies in too many folders with different writers"
+            text = f"{deep[0]} is nested in too many folders with different writers"
             raise BadRequestError(f"{text}; nothing was changed")
         try:
             _build_filter(layers)

@@ -390,7 +390,8 @@ def parse_flags(text: str) -> frozenset[Op]:
     )
     if not ok:
         raise BadRequestError(
-            f'permissions are eight characters of "{LETTERS}" or "-" each, as "-r--l---"'
+            f'permissions must be eight characters, each a letter of "{LETTERS}" or "-", such '
+            'as "-r--l---"'
         )
     return frozenset(Op(flag) for flag in text if flag != "-")
 

@@ -228,7 +228,8 @@ def _read(number: int, stated: Mapping[str, str]) -> KeyRule:
         rule = KeyRule(*next(iter(stated.items())))
     else:
         raise BadRequestError(
-            f'rule {number} must be an object of a glob and its flags, as {{"/a/**": "-r--l---"}}'
+            f"rule {number} must be an object that maps a glob to its flags, such as "
+            f'{{"/a/**": "-r--l---"}}'
         )
     try:
         parse_flags(rule.permitted)

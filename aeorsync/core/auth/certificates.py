@@ -122,7 +122,7 @@ class CertificateAuthority:
         """Renew a certificate with the same key, adding ``names``."""
         key = load_pem_private_key(shown.pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise BadRequestError("the certificate has a key of another kind")
+            raise BadRequestError("the certificate has an unsupported key type")
         at = _clamped_epoch_seconds(now)
         # Browsers reject two certificates with the same serial. Renewals within one second
         # therefore increment it, unless the clock was set back.
@@ -146,7 +146,7 @@ class CertificateAuthority:
             raise ValueError("another authority signed this certificate") from error
         key = load_pem_private_key(pem, None)
         if key.public_key() != certificate.public_key():
-            raise ValueError("the key is not that of the certificate")
+            raise ValueError("the key does not belong to the certificate")
         return _to_node_certificate(pem, certificate)
 
     def _issue_certificate(
@@ -187,7 +187,7 @@ class CertificateAuthority:
             return draft.sign(self._key, hashes.SHA256(), ecdsa_deterministic=True)
         except UnsupportedAlgorithm as error:
             raise BadRequestError(
-                "certificates of the cluster need OpenSSL 3.2 or later in the package cryptography"
+                "cluster certificates need OpenSSL 3.2 or later in the cryptography package"
             ) from error
 
 

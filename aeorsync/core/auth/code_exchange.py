@@ -67,7 +67,7 @@ class Exchange:
     def agree(self, message: bytes) -> SharedSecret:
         """Derive the shared secret from the other side's message."""
         if len(message) != MESSAGE_SIZE:
-            raise BadRequestError(f"the message of an exchange has {MESSAGE_SIZE} bytes")
+            raise BadRequestError(f"a code exchange message must have {MESSAGE_SIZE} bytes")
         try:
             common = self._side.finish(message)
         except Exception as error:  # the library has many kinds, and some are bare `Exception`

@@ -64,7 +64,7 @@ def check_inherited_match_cost(record: KeyRecord, parent_key: KeyRecord) -> None
         try:
             check_match_cost([*own, *(Glob.parse(rule.glob) for rule in inherited)])
         except BadRequestError as error:
-            text = f"the rules, with those of the keys it comes from: {error.message}"
+            text = f"the rules, together with those inherited from parent keys: {error.message}"
             raise BadRequestError(text) from error
 
 

@@ -142,9 +142,9 @@ def mark(name: str) -> str:
 class TokenStatus(Enum):
     """Whether a token of a login session is valid."""
 
-    GOOD = "it gets the next one"
-    OVER = "its chain has ended, or nobody refreshed it in time"
-    REUSED = "somebody has used it before: its chain has to end"
+    GOOD = "valid"
+    OVER = "expired or revoked"
+    REUSED = "reused"
 
 
 def token_status(chain: LoginSession, token: RefreshToken, now_ms: int) -> TokenStatus:

@@ -77,11 +77,11 @@ def check_username(name: str) -> str:
     """Validate a username and return it in NFC."""
     name = unicodedata.normalize("NFC", name)
     if not name or len(name) > MAX_NAME:
-        raise BadRequestError(f"a username has 1 to {MAX_NAME} characters")
+        raise BadRequestError(f"a username must have 1 to {MAX_NAME} characters")
     if not all(letter.isalnum() or letter in ".-_+@" for letter in name):
-        raise BadRequestError("a username consists of letters, digits and . - _ + @")
+        raise BadRequestError("a username may contain only letters, digits and . - _ + @")
     if not name[0].isalnum():
-        raise BadRequestError("a username begins with a letter or a digit")
+        raise BadRequestError("a username must begin with a letter or a digit")
     if normalize_username(name) == ROOT_NAME:
         raise BadRequestError("the username root is reserved")
     if _is_uuid(name):
