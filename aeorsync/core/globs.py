@@ -405,18 +405,18 @@ class Filter(msgspec.Struct, frozen=True):
         """Return prefixes such that every accepted path starts with one of them."""
         if self.included is None or any(glob.is_negated for glob in self.included.globs):
             return [b""]
-        outlines = (outline for glob in self.included.globs for outline in glob.outlines())
-        return [outline.partition(b"\0")[0] for outline in outlines]
+        templates = (template for glob in self.included.globs for template in glob.outlines())
+        return [template.partition(b"\0")[0] for template in templates]
 
     def leads_through(self, folder: str) -> bool:
         """Whether an included glob names a path below a folder, even if the folder is rejected."""
         globs = () if self.included is None else self.included.globs
         inside = folder.encode() + b"/"
         return any(
-            outline.startswith(inside)
+            template.startswith(inside)
             for glob in globs
             if not glob.is_negated
-            for outline in glob.outlines()
+            for template in glob.outlines()
         )
 
 
@@ -428,7 +428,7 @@ def _in_nfc(texts: Sequence[str]) -> Globs | None:
     return None
 
 
-def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
+def read_globs(texts: Sequence[str]) -> tuple[str, ...]:
     """Validate and return the globs that a user supplied for a peer connection.
 
     A path without a wildcard means the file, or the folder and all its contents.
@@ -437,7 +437,7 @@ def read_globs(stated: Sequence[str]) -> tuple[str, ...]:
     the glob.
     """
     found: list[str] = []
-    for text in stated:
+    for text in texts:
         try:
             parse_user_glob(text)
         except BadRequestError as error:
