@@ -61,9 +61,9 @@ class ResponseKey:
         both = blake3(owner + text.encode(), derive_key_context=_CONTEXT).digest(_NAME_SIZE + 32)
         return cls(both[:_NAME_SIZE], both[_NAME_SIZE:])
 
-    def seal(self, answer: Answer, nonce: bytes) -> bytes:
+    def seal(self, response: Answer, nonce: bytes) -> bytes:
         """Encrypt a response into a record. ``nonce`` is `NONCE_SIZE` random bytes."""
-        plain = _encode(answer)
+        plain = _encode(response)
         if len(plain) < _COMPRESSION_THRESHOLD:
             data = _PLAIN + plain
         else:
@@ -77,7 +77,7 @@ class ResponseKey:
             data = crypto_aead_chacha20poly1305_ietf_decrypt(sealed, None, nonce, self.key)
             is_packed = data[:1] == _PACKED
             plain = zstandard.ZstdDecompressor().decompress(data[1:]) if is_packed else data[1:]
-            answer = _decode(plain)
+            response = _decode(plain)
         except (CryptoError, *UNREADABLE):
             return None
-        return answer if abs(now_ms - answer.at_ms) <= LIFE_MS else None
+        return response if abs(now_ms - response.at_ms) <= LIFE_MS else None
