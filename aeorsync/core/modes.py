@@ -57,9 +57,9 @@ def closed(stored_type: str) -> int:
 
 
 @lru_cache  # called for each row of a listing, mostly with equal arguments
-def permission_bits(stored_type: str, is_run: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
+def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return restrict_mode(RUN if is_run else PLAIN, closed(stored_type))
+    return restrict_mode(RUN if is_executable else PLAIN, closed(stored_type))
 
 
 @lru_cache
