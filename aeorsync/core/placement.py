@@ -253,16 +253,16 @@ def _find_owner_swaps(
     partition and receives one. The list is empty if no such chain exists.
     """
     counts = [len(mine) for mine in owned.values()]
-    most = max(counts)
-    if most - min(counts) <= 1:
+    highest = max(counts)
+    if highest - min(counts) <= 1:
         return []
     chains: dict[int, list[tuple[int, int]]] = {
-        one: [] for one, mine in owned.items() if len(mine) == most
+        one: [] for one, mine in owned.items() if len(mine) == highest
     }
     ahead = deque(chains)
     while ahead:
         node_id = ahead.popleft()
-        if len(owned[node_id]) < most - 1:
+        if len(owned[node_id]) < highest - 1:
             return chains[node_id]
         for partition in owned[node_id]:
             for other in holders[partition]:
