@@ -159,8 +159,8 @@ class PolicyTable:
 
         ``may_know`` returns whether the reader is allowed to know about a folder.
         """
-        said = [(one.folder, one.conflicts) for one in self.all.values() if one.conflicts]
-        known = [one for one in said if may_know(one[0])]
+        conflict_policies = [(one.folder, one.conflicts) for one in self.all.values() if one.conflicts]
+        known = [one for one in conflict_policies if may_know(one[0])]
         if not self.has_newest or not known:
             return ""
         return content_hash(msgspec.msgpack.encode(known)).hex()[:_MARK_DIGITS]
