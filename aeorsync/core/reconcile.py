@@ -125,13 +125,13 @@ _REMOTE_CHANGE = Decision(Verb.KEEP, reason=Reason.REMOTE_CHANGE)
 
 
 def reconcile(
-    agreed: State | None, local: State | None, remote: State | None, policy: Policy
+    synced: State | None, local: State | None, remote: State | None, policy: Policy
 ) -> Decision:
     """Decide the action for one path. Every combination of states has a result.
 
-    ``agreed`` is the synced state.
+    ``synced`` is the synced state.
     """
-    return _apply_policy(_decide(agreed, local, remote, policy.direction), policy)
+    return _apply_policy(_decide(synced, local, remote, policy.direction), policy)
 
 
 def reconcile_after_rollback(
@@ -167,19 +167,19 @@ def is_same(one: State | None, other: State | None) -> bool:
 
 
 def _decide(
-    agreed: State | None, local: State | None, remote: State | None, direction: Direction
+    synced: State | None, local: State | None, remote: State | None, direction: Direction
 ) -> Decision:
     if local == remote:
-        return _NOTHING if local == agreed else _decide_equal_states(local)
-    if local == agreed:
+        return _NOTHING if local == synced else _decide_equal_states(local)
+    if local == synced:
         return Decision(Verb.DELETE_LOCAL) if remote is None else _DOWNLOAD
-    if remote == agreed:
+    if remote == synced:
         return _push_local_state(local)
     if local is None or remote is None:
         return _decide_one_side_deleted(local)
     if is_same(local, remote):
-        return _decide_same_content(agreed, local, remote, direction)
-    return _decide_different_content(agreed, local, remote)
+        return _decide_same_content(synced, local, remote, direction)
+    return _decide_different_content(synced, local, remote)
 
 
 def _decide_equal_states(both: State | None) -> Decision:
@@ -196,36 +196,36 @@ def _decide_one_side_deleted(local: State | None) -> Decision:
 
 
 def _decide_same_content(
-    agreed: State | None, local: State, remote: State, direction: Direction
+    synced: State | None, local: State, remote: State, direction: Direction
 ) -> Decision:
     """Handle equal content with different times or executable bits."""
-    if agreed is None:
+    if synced is None:
         ours = direction is Direction.PUSH
     elif local.executable != remote.executable:
-        ours = local.executable != agreed.executable
+        ours = local.executable != synced.executable
     else:
-        ours = remote.mtime_ns == agreed.mtime_ns
+        ours = remote.mtime_ns == synced.mtime_ns
     return Decision(Verb.UPLOAD, Base.REMOTE) if ours else _DOWNLOAD
 
 
-def _decide_different_content(agreed: State | None, local: State, remote: State) -> Decision:
+def _decide_different_content(synced: State | None, local: State, remote: State) -> Decision:
     """Handle different content when neither side equals the synced state."""
     if Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
-    is_new_file = agreed is None and local.kind is remote.kind is Kind.FILE
-    if is_same(local, _EMPTY_FILE if is_new_file else agreed):
+    is_new_file = synced is None and local.kind is remote.kind is Kind.FILE
+    if is_same(local, _EMPTY_FILE if is_new_file else synced):
         return _DOWNLOAD
     if is_new_file and is_same(remote, _EMPTY_FILE):
         # Only the server knows whether it was created empty or emptied (`core.merge`).
         return Decision(Verb.UPLOAD, Base.NOTHING)
-    if is_same(remote, agreed):
+    if is_same(remote, synced):
         return Decision(Verb.UPLOAD, Base.REMOTE)
-    return Decision(Verb.UPLOAD, _conflict_base(agreed), is_conflict=True)
+    return Decision(Verb.UPLOAD, _conflict_base(synced), is_conflict=True)
 
 
-def _conflict_base(agreed: State | None) -> Base:
+def _conflict_base(synced: State | None) -> Base:
     # A directory has no version that could serve as a base.
-    if agreed is None or agreed.kind is Kind.DIRECTORY:
+    if synced is None or synced.kind is Kind.DIRECTORY:
         return Base.NOTHING
     return Base.AGREED
 
