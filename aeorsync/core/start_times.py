@@ -26,9 +26,9 @@ _INVALID_START_MESSAGE: Final = (
 )
 
 
-def parse_start(stated: str | int, now_ms: int) -> int:
+def parse_start(value: str | int, now_ms: int) -> int:
     """Return a start time in milliseconds since the Unix epoch."""
-    at_ms = stated if isinstance(stated, int) else _read(stated)
+    at_ms = value if isinstance(value, int) else _read(value)
     if at_ms is None or not 0 <= at_ms <= now_ms:
         raise BadRequestError(_INVALID_START_MESSAGE)
     return at_ms
