@@ -3,18 +3,18 @@
 from collections.abc import Iterable
 
 
-def unknown_name_message(thing: str, name: str, known: Iterable[str]) -> str:
+def unknown_name_message(kind: str, name: str, known: Iterable[str]) -> str:
     """Return a message that a name is unknown, suggesting the closest known name.
 
-    ``thing`` is the kind of name, such as ``field``. Nested names use dots, in ``known`` too.
+    ``kind`` is the kind of name, such as ``field``. Nested names use dots, in ``known`` too.
     """
     names = list(known)
     close = closest(name, names)
     if close is not None:
         hint = f"did you mean {close!r}?"
     else:
-        hint = f"known are {', '.join(names)}" if names else f"there is no {thing} at all here"
-    return f"there is no {thing} {name!r:.80}; {hint}"
+        hint = f"known are {', '.join(names)}" if names else f"there is no {kind} at all here"
+    return f"there is no {kind} {name!r:.80}; {hint}"
 
 
 def closest(name: str, names: Iterable[str]) -> str | None:
