@@ -252,8 +252,8 @@ class Rules:
     def targets(self, op: Op) -> set[str]:
         """Return folders that contain every path where ``op`` may be allowed."""
         allowing = [rule for rule in self.rules if op in rule.flags]
-        stated = {ROOT if rule.glob.is_negated else rule.target or ROOT for rule in allowing}
-        found = {path for target in stated for path in spellings(target)}
+        targets = {ROOT if rule.glob.is_negated else rule.target or ROOT for rule in allowing}
+        found = {path for target in targets for path in spellings(target)}
         return {*found, *map(store_of, found & self.private_roots)}
 
 
