@@ -186,21 +186,21 @@ def join_records(versions: Sequence[KeyRecord]) -> KeyRecord:
     revocation, rules, an earlier expiry. The rules of a public link only describe the path that it
     shares, so after moves on several nodes only the winner's rules apply.
     """
-    shown = versions[0]
+    winner = versions[0]
     if len(versions) == 1:
-        return shown
+        return winner
     others = [
         rules
         for one in versions[1:]
         for rules in (() if one.public_link else one.rules, *one.bounds)
         if rules
     ]
-    fresh = (*shown.bounds, *(rules for rules in others if rules != shown.rules))
+    all_bounds = (*winner.bounds, *(rules for rules in others if rules != winner.rules))
     return msgspec.structs.replace(
-        shown,
+        winner,
         is_revoked=any(one.is_revoked for one in versions),
         expires_at=min(one.expires_at for one in versions),
-        bounds=tuple(dict.fromkeys(fresh)),
+        bounds=tuple(dict.fromkeys(all_bounds)),
         leans_on_user=any(one.leans_on_user for one in versions),
     )
 
@@ -209,11 +209,11 @@ _LISTED = frozenset({"glob", "permitted"})
 _MAX_SHOWN = 100
 
 
-def read_rules(stated: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
+def read_rules(requested: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
     """Validate and return the rules of a request, in order."""
-    if len(stated) > MAX_RULES:
+    if len(requested) > MAX_RULES:
         raise BadRequestError(f"there are more than {MAX_RULES} rules")
-    rules = tuple(_read(number, rule) for number, rule in enumerate(stated, 1))
+    rules = tuple(_read(number, rule) for number, rule in enumerate(requested, 1))
     try:
         check_match_cost(Glob.parse(rule.glob) for rule in rules)
     except BadRequestError as error:
@@ -221,11 +221,11 @@ def read_rules(stated: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
     return rules
 
 
-def _read(number: int, stated: Mapping[str, str]) -> KeyRule:
-    if set(stated) == _LISTED:
-        rule = KeyRule(stated["glob"], stated["permitted"])
-    elif len(stated) == 1:
-        rule = KeyRule(*next(iter(stated.items())))
+def _read(number: int, requested: Mapping[str, str]) -> KeyRule:
+    if set(requested) == _LISTED:
+        rule = KeyRule(requested["glob"], requested["permitted"])
+    elif len(requested) == 1:
+        rule = KeyRule(*next(iter(requested.items())))
     else:
         raise BadRequestError(
             f"rule {number} must be an object that maps a glob to its flags, such as "
