@@ -117,21 +117,21 @@ class CertificateAuthority:
         )
 
     def renew(
-        self, shown: NodeCertificate, names: Iterable[str], now: datetime
+        self, current: NodeCertificate, names: Iterable[str], now: datetime
     ) -> NodeCertificate:
         """Renew a certificate with the same key, adding ``names``."""
-        key = load_pem_private_key(shown.pem, None)
+        key = load_pem_private_key(current.pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise BadRequestError("the certificate has an unsupported key type")
         at = _clamped_epoch_seconds(now)
         # Browsers reject two certificates with the same serial. Renewals within one second
         # therefore increment it, unless the clock was set back.
-        if 0 <= shown.serial.signed - at < _DAY_S:
-            at = shown.serial.signed + 1
+        if 0 <= current.serial.signed - at < _DAY_S:
+            at = current.serial.signed + 1
         # After a restart, only the certificate records the names by which callers reached the
         # node.
         return self._issue_certificate(
-            key, shown.serial._replace(signed=at), (*names, *shown.names), now
+            key, current.serial._replace(signed=at), (*names, *current.names), now
         )
 
     def read(self, pem: bytes) -> NodeCertificate:
