@@ -76,9 +76,9 @@ def descendants(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
     found: set[UUID] = set()
     waiting = [key_id]
     while waiting:
-        fresh = [one for one in made.get(waiting.pop(), []) if one not in found]
-        found.update(fresh)
-        waiting += fresh
+        children = [one for one in made.get(waiting.pop(), []) if one not in found]
+        found.update(children)
+        waiting += children
     return found - {key_id}
 
 
@@ -91,14 +91,14 @@ def expiry_ms(now_ms: int, days: int | None, minutes: int | None = None) -> int:
     ``minutes`` is an alternative to ``days``. Raises `BadRequestError` if both are given or
     ``minutes`` is out of range.
     """
-    most = MAX_DAYS * _DAY_MINUTES
+    max_minutes = MAX_DAYS * _DAY_MINUTES
     if minutes is None:
-        asked = DEFAULT_DAYS if days is None else days
-        minutes = min(max(asked, MIN_DAYS), MAX_DAYS) * _DAY_MINUTES
+        requested = DEFAULT_DAYS if days is None else days
+        minutes = min(max(requested, MIN_DAYS), MAX_DAYS) * _DAY_MINUTES
     elif days is not None:
         raise BadRequestError("specify the lifetime in days or in minutes, not both")
-    elif not 1 <= minutes <= most:
-        raise BadRequestError(f"the lifetime must be 1 to {most} minutes")
+    elif not 1 <= minutes <= max_minutes:
+        raise BadRequestError(f"the lifetime must be 1 to {max_minutes} minutes")
     return max(now_ms, EARLIEST_MS) + minutes * _MINUTE_MS
 
 
