@@ -185,11 +185,11 @@ def rotate(
     """
     if (chain.previous, chain.current) == (old.digest, new.digest):
         return chain
-    fresh = begin_session(new, chain.key_id, now_ms, until_ms)
+    renewed = begin_session(new, chain.key_id, now_ms, until_ms)
     # Using the previous token again does not extend the time in which it is valid.
     is_again = old.digest == chain.previous
     rotated_at = chain.rotated_at if is_again else now_ms
-    return msgspec.structs.replace(fresh, previous=old.digest, rotated_at=rotated_at)
+    return msgspec.structs.replace(renewed, previous=old.digest, rotated_at=rotated_at)
 
 
 def join_records(versions: Sequence[LoginSession]) -> LoginSession:
