@@ -36,11 +36,11 @@ class Serial(NamedTuple):
         return cls(number >> 2 * _TIME, number >> _TIME & _MASK, number & _MASK)
 
 
-def revokes(revoked: int, shown: int) -> bool:
+def revokes(revoked: int, presented: int) -> bool:
     """Whether revoking the serial ``revoked`` also revokes the serial ``presented``."""
-    was, now = Serial.of(revoked), Serial.of(shown)
+    was, now = Serial.of(revoked), Serial.of(presented)
     is_of_node = was.node_id == now.node_id != 0
-    return revoked == shown or (is_of_node and was.key_made >= now.key_made)
+    return revoked == presented or (is_of_node and was.key_made >= now.key_made)
 
 
 def parse_serial(text: str) -> int:
