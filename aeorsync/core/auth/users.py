@@ -58,15 +58,15 @@ def join_records(versions: Sequence[UserRecord]) -> UserRecord:
     ``versions`` begins with the winner. The restrictions of every version, deactivation and rules,
     stay in force.
     """
-    shown = versions[0]
+    winner = versions[0]
     if len(versions) == 1:
-        return shown
+        return winner
     # Where one version grants nothing, nothing is granted: keys without rules of their own may
     # then do nothing, and the others stay bound by the rules of the other versions.
-    granted = shown.rules if all(one.rules for one in versions) else ()
+    granted = winner.rules if all(one.rules for one in versions) else ()
     lists = [rules for one in versions for rules in (one.rules, *one.bounds) if rules]
     return msgspec.structs.replace(
-        shown,
+        winner,
         is_active=all(one.is_active for one in versions),
         rules=granted,
         bounds=tuple(dict.fromkeys(rules for rules in lists if rules != granted)),
