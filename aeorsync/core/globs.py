@@ -78,7 +78,7 @@ class Glob:
     weight: int = field(repr=False)  # how long matching may take; see `MAX_WEIGHT`
     # Whether the expression cannot match any valid path. Valid paths begin with a slash, do not
     # end in a slash and have no consecutive slashes.
-    is_vain: bool = field(repr=False)
+    matches_no_path: bool = field(repr=False)
     _pattern: _Pattern = field(repr=False, compare=False)
 
     @classmethod
@@ -99,7 +99,7 @@ class Glob:
             expression=expression,
             size=sum(map(len, alternatives)),
             weight=sum(map(_matching_cost, alternatives)),
-            is_vain=all(map(_matches_no_path, alternatives)),
+            matches_no_path=all(map(_matches_no_path, alternatives)),
             _pattern=_compile(expression),
         )
 
@@ -131,7 +131,7 @@ def is_literal_path(text: str) -> bool:
 def parse_user_glob(text: str) -> Glob:
     """Parse a glob from a rule or setting, and check that it can match a path."""
     glob = Glob.parse(text)
-    if not glob.is_vain:
+    if not glob.matches_no_path:
         return glob
     plain = "/".join(filter(None, text.lstrip("!").split("/")))
     sign, matched = ("!", "everything") if glob.is_negated else ("", "nothing")
