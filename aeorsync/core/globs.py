@@ -107,7 +107,7 @@ class Glob:
         """Whether the whole of ``path`` matches."""
         return (self._pattern.fullmatch(path.encode()) is None) is self.is_negated
 
-    def outlines(self) -> list[bytes]:
+    def templates(self) -> list[bytes]:
         """Return a template for each alternative, with a NUL in place of each wildcard."""
         return [_outline(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
 
@@ -405,7 +405,7 @@ class Filter(msgspec.Struct, frozen=True):
         """Return prefixes such that every accepted path starts with one of them."""
         if self.included is None or any(glob.is_negated for glob in self.included.globs):
             return [b""]
-        templates = (template for glob in self.included.globs for template in glob.outlines())
+        templates = (template for glob in self.included.globs for template in glob.templates())
         return [template.partition(b"\0")[0] for template in templates]
 
     def leads_through(self, folder: str) -> bool:
@@ -416,7 +416,7 @@ class Filter(msgspec.Struct, frozen=True):
             template.startswith(inside)
             for glob in globs
             if not glob.is_negated
-            for template in glob.outlines()
+            for template in glob.templates()
         )
 
 

@@ -255,7 +255,7 @@ def _rule_expressions(rules: Rules) -> Iterator[str]:
             yield from _ancestor_expressions(rule.target)
         if {Op.READ, Op.LIST} & rule.flags:
             yield from (
-                [""] if rule.glob.is_negated else map(_outline_expression, rule.glob.outlines())
+                [""] if rule.glob.is_negated else map(_outline_expression, rule.glob.templates())
             )
 
 
