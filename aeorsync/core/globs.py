@@ -199,7 +199,7 @@ class _GlobReader:
         self._text = text
         self._at = 0
 
-    def sequence(self, depth: int) -> _Sequence:
+    def read_sequence(self, depth: int) -> _Sequence:
         """Read to the end of the glob or, inside braces, to the end of the alternative."""
         found: _Sequence = []
         while self._at < len(self._text):
@@ -257,9 +257,9 @@ class _GlobReader:
     def _read_brace_group(self, depth: int) -> _BraceGroup:
         if depth > MAX_NESTING:
             raise BadRequestError(f"A glob has more than {MAX_NESTING} nested braces.")
-        alternatives = [self.sequence(depth)]
+        alternatives = [self.read_sequence(depth)]
         while self._next() == b",":
-            alternatives.append(self.sequence(depth))
+            alternatives.append(self.read_sequence(depth))
         return _BraceGroup(alternatives)
 
     def _peek(self) -> bytes:
@@ -279,7 +279,7 @@ def _literal(byte: bytes) -> bytes:
 
 
 def _alternatives(body: bytes) -> list[_Symbols]:
-    return _expand(_GlobReader(body).sequence(depth=0))
+    return _expand(_GlobReader(body).read_sequence(depth=0))
 
 
 def _expand(sequence: _Sequence) -> list[_Symbols]:
