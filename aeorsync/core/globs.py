@@ -235,7 +235,7 @@ class _GlobReader:
         members: set[int] = set()
         byte = self._next()  # a bracket that comes first is a member
         while True:
-            members.update(self._members(byte))
+            members.update(self._read_class_range(byte))
             if (byte := self._next()) == b"]":
                 break
         chosen = members ^ set(range(256)) if is_negated else members
@@ -243,7 +243,7 @@ class _GlobReader:
         listed = b"".join(b"\\x%02x" % member for member in sorted(chosen - {_SLASH[0]}))
         return b"[%b]" % listed if listed else b"[^\\x00-\\xff]"
 
-    def _members(self, byte: bytes) -> range:
+    def _read_class_range(self, byte: bytes) -> range:
         first = self._next() if byte == b"\\" else byte
         last = first
         if self._peek() == b"-" and self._text[self._at + 1 : self._at + 2] != b"]":
