@@ -115,7 +115,7 @@ def is_wanted(wanted: Filter, key: bytes) -> bool:
     each refers to a tree of all files. A node that received the record without the tree would wait
     for the tree forever, and would retain every replaced tree node in the meantime.
     """
-    if wanted.is_everything:
+    if wanted.accepts_everything:
         return True
     if not is_system_key(key):
         return wanted.passes(from_key(key))

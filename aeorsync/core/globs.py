@@ -385,7 +385,7 @@ class Filter(msgspec.Struct, frozen=True):
         )
 
     @property
-    def is_everything(self) -> bool:
+    def accepts_everything(self) -> bool:
         """Whether the filter accepts every path."""
         return self.included is None and self.excluded is None
 

@@ -239,7 +239,7 @@ _NONE = DiffOptions()
 def _options(call: Call, request: DiffRequest, reader_filter: ReaderFilter) -> DiffOptions:
     query = Query.from_call(call)
     is_peer = call.caller.is_peer
-    is_whole = reader_filter.wanted.is_everything and reader_filter.given.is_everything
+    is_whole = reader_filter.wanted.accepts_everything and reader_filter.given.is_everything
     knows = request.knowledge and is_peer and is_whole
     takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(

@@ -98,7 +98,7 @@ def pending_paths(
 
 
 def _passes_all_filters(filters: Sequence[Filter], path: str) -> bool:
-    return all(one.is_everything or one.passes(path) for one in filters)
+    return all(one.accepts_everything or one.passes(path) for one in filters)
 
 
 def _has_more(peer: PeerState, now_ms: int) -> bool:
