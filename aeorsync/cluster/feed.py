@@ -124,7 +124,7 @@ def is_wanted(wanted: Filter, key: bytes) -> bool:
     # A purge record matches if its path matches, or if a path below it does.
     purged = path_in_purge(key)
     if purged is not None:
-        return wanted.passes(purged) or wanted.leads_through(purged)
+        return wanted.passes(purged) or wanted.includes_paths_below(purged)
     # The version history of a path matches if the path does.
     path = path_in_fork(key)
     return path is None or (key.startswith(HISTORY_PREFIXES) and wanted.passes(path))

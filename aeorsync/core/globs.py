@@ -408,7 +408,7 @@ class Filter(msgspec.Struct, frozen=True):
         templates = (template for glob in self.included.globs for template in glob.templates())
         return [template.partition(b"\0")[0] for template in templates]
 
-    def leads_through(self, folder: str) -> bool:
+    def includes_paths_below(self, folder: str) -> bool:
         """Whether an included glob names a path below a folder, even if the folder is rejected."""
         globs = () if self.included is None else self.included.globs
         inside = folder.encode() + b"/"
