@@ -170,7 +170,7 @@ async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Respon
     if stored is None:
         raise NotFoundError("no commit of that name is remembered here")
     response = to_http_response(stored)
-    response.headers[SAID_HEADER] = stored.said.hex()
+    response.headers[SAID_HEADER] = stored.request_digest.hex()
     return response
 
 

@@ -35,7 +35,7 @@ class Answer(msgspec.Struct, frozen=True, array_like=True):
     """The stored response to a write."""
 
     at_ms: int  # time of the response, in milliseconds since the Unix epoch
-    said: bytes  # digest of the request; another request with the same id is refused
+    request_digest: bytes  # digest of the request; another request with the same id is refused
     status: int
     fields: dict[str, str]  # header fields, without the length
     body: bytes

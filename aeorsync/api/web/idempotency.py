@@ -110,7 +110,7 @@ class IdempotentRequest:
             )
         if first is None:
             return
-        if first.said not in (digest, b""):
+        if first.request_digest not in (digest, b""):
             raise ReusedIdError(
                 f"the {ID_HEADER} of this request was already used for a different request; "
                 "nothing was changed: use a new key for each request"
