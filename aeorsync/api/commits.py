@@ -176,7 +176,7 @@ async def get_commit_response_for_peer(call: Call) -> Json[CommitReply] | Respon
 
 async def _await_stored_response(node: Node, owner: bytes, name: str) -> Answer | None:
     """Return the stored response to a caller's write, waiting for it if it is running."""
-    key = ResponseKey.of(owner, name)
+    key = ResponseKey.derive(owner, name)
     await node.pending_requests.wait_until_finished(key.name)
     return await bridge.run(find_stored_response, node, key)
 

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.core.kept_answers import LIFE_MS, NONCE_SIZE, Answer, ResponseKey
 
 NOW = 1_700_000_000
-PLACE = ResponseKey.of(bytes(16), "id")
+PLACE = ResponseKey.derive(bytes(16), "id")
 ANSWER = Answer(NOW, b"said", 201, {"etag": '"x"'}, b"body")
 LONG = Answer(NOW, b"said", 201, {"etag": '"x"'}, b"body" * 2000)
 RECORD = bytes(NONCE_SIZE) + bytes.fromhex(
@@ -26,8 +26,8 @@ def test_long_response_is_stored_compressed() -> None:
 
 
 def test_record_is_unreadable_for_other_senders_and_after_expiry() -> None:
-    assert ResponseKey.of(bytes(16), "other").open(RECORD, NOW) is None
-    assert ResponseKey.of(b"x" * 16, "id").open(RECORD, NOW) is None
+    assert ResponseKey.derive(bytes(16), "other").open(RECORD, NOW) is None
+    assert ResponseKey.derive(b"x" * 16, "id").open(RECORD, NOW) is None
     assert PLACE.open(RECORD, NOW + LIFE_MS + 1) is None
 
 

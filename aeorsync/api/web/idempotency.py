@@ -82,7 +82,7 @@ class IdempotentRequest:
     def set_key(self, text: str) -> None:
         """Set an idempotency key that was not sent in the header. Empty means no key."""
         if text and not self._id:
-            self._id, self._key = text, ResponseKey.of(self._owner, text)
+            self._id, self._key = text, ResponseKey.derive(self._owner, text)
 
     def add_to_digest(self, data: bytes | bytearray) -> None:
         """Add part of the request to the digest that distinguishes retries from other requests."""
@@ -162,7 +162,7 @@ class IdempotentRequest:
         """Return the storage key for a step's result, or None if there is no idempotency key."""
         if not self._digest:
             return None
-        return ResponseKey.of(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
+        return ResponseKey.derive(self._owner, f"{self._id}\0{self._digest.hex()}\0{label}")
 
     def _is_record_valid(self, record: bytes) -> bool:
         return self._key.open(record, self._node.wall.now_ms()) is not None
