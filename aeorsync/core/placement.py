@@ -89,7 +89,7 @@ class PlacementMap(msgspec.Struct, frozen=True):
         """A short hash that identifies the map."""
         return content_hash(msgspec.msgpack.encode(self.partitions)).hex()[:_DIGITS]
 
-    def copies_of(self, node_id: int) -> int:
+    def count_held(self, node_id: int) -> int:
         """Return how many partitions a node holds."""
         return sum(node_id in holders for holders in self.partitions)
 
