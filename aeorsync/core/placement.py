@@ -93,7 +93,7 @@ class PlacementMap(msgspec.Struct, frozen=True):
         """Return how many partitions a node holds."""
         return sum(node_id in holders for holders in self.partitions)
 
-    def owned_by(self, node_id: int) -> int:
+    def count_owned(self, node_id: int) -> int:
         """Return how many partitions a node owns."""
         return sum(holders[:1] == (node_id,) for holders in self.partitions)
 

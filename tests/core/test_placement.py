@@ -51,9 +51,9 @@ def test_partitions_are_balanced_and_a_join_moves_copies_only_to_the_new_node(
 ) -> None:
     sites, copies, nodes = history(seed)
     before, after = make_map(sites, copies), make_map([*sites, Site(2**63, 21)], copies)
-    for counts in (list(map(before.count_held, nodes)), list(map(before.owned_by, nodes))):
+    for counts in (list(map(before.count_held, nodes)), list(map(before.count_owned, nodes))):
         assert max(counts, default=0) - min(counts, default=0) <= 1
-    assert sum(map(before.owned_by, nodes)) == PARTITIONS * bool(nodes)
+    assert sum(map(before.count_owned, nodes)) == PARTITIONS * bool(nodes)
     for old, new in zip(before.partitions, after.partitions, strict=True):
         assert set(new) - set(old) <= {2**63}
     moved = sum(2**63 in new for new in after.partitions)

@@ -193,7 +193,7 @@ def _folder(
 ) -> FolderPlacement:
     found = placement.map(rule)
     shares = [
-        NodeShare(one, names.get(one), found.count_held(one), found.owned_by(one))
+        NodeShare(one, names.get(one), found.count_held(one), found.count_owned(one))
         for one in sorted(placement.nodes)
     ]
     partitions = [
