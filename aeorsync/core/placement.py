@@ -165,7 +165,7 @@ class _Layout:
                 fullest = max(twins, key=lambda one: (len(self.held[one]), one))
                 self._move(partition, fullest, node_id)
         self._move_copies_to(node_id)
-        self._share_ownership()
+        self._balance_ownership()
 
     def leave(self, node_id: int) -> None:
         """Remove a node permanently and rebalance the others."""
@@ -174,7 +174,7 @@ class _Layout:
             inside = [one for one in self.held if self._zones[one] == zone]
             while self._move_copies_to(min(inside, key=lambda one: (len(self.held[one]), one))):
                 pass
-        self._share_ownership()
+        self._balance_ownership()
 
     def remove_node(self, node_id: int) -> None:
         """Remove a node and reassign its partitions. Nothing else moves."""
@@ -229,7 +229,7 @@ class _Layout:
         zones = [self._zones[one] for one in holders]
         return [one for one in holders if zones.count(self._zones[one]) > 1]
 
-    def _share_ownership(self) -> None:
+    def _balance_ownership(self) -> None:
         """Swap roles within partitions until ownership counts differ by at most one."""
         while self.held:
             owned: dict[int, list[int]] = {one: [] for one in self.held}
