@@ -70,7 +70,7 @@ class PathPolicy(msgspec.Struct, frozen=True):
     keep_versions: int | None = None
 
     @property
-    def is_placed(self) -> bool:
+    def is_partially_replicated(self) -> bool:
         """Whether only some nodes store the path's content (`core.placement`)."""
         return self.copies is not None or bool(self.zones)
 
@@ -126,7 +126,7 @@ class PolicyTable:
                 above.keep_versions if policy.keep_versions is None else policy.keep_versions,
             )
         # Whether there is a folder whose content only some nodes keep.
-        self.has_copies: Final = any(here.is_placed for here in self._at.values())
+        self.has_copies: Final = any(here.is_partially_replicated for here in self._at.values())
 
     def at(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""

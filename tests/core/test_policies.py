@@ -53,7 +53,7 @@ def test_subfolder_can_override_the_copies_and_zones_of_its_parent() -> None:
     known = table(a={"copies": 2, "zones": ("attic",)}, a_b={"copies": "all"}, a_b_c={"zones": ()})
     found = [known.at(path) for path in ("/", "/a/x", "/a/b", "/a/b/c")]
     assert [(one.copies, one.zones) for one in found[1:3]] == [(2, ("attic",)), (None, ("attic",))]
-    assert [one.is_placed for one in found] == [False, True, True, False]
+    assert [one.is_partially_replicated for one in found] == [False, True, True, False]
 
 
 def test_policy_table_reports_whether_any_folder_has_limited_placement() -> None:

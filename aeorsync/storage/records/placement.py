@@ -166,7 +166,7 @@ class Placement:
             return None
         path = from_key(key)
         rule = self._policies.at(path)
-        return Share(rule.copies, rule.zones, partition_of(path)) if rule.is_placed else None
+        return Share(rule.copies, rule.zones, partition_of(path)) if rule.is_partially_replicated else None
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
         """See `ContentPlacement`."""
