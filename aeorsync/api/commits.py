@@ -621,7 +621,7 @@ def _describe_changes(node: Node, changes: Iterable[Done]) -> list[Committed]:
     found = []
     for done in changes:
         version = done.version
-        is_conflict = done.is_conflict and node.repository.policies.at(done.path).asks
+        is_conflict = done.is_conflict and node.repository.policies.at(done.path).needs_manual_resolution
         if version is None:
             found.append(Committed(path=done.path, conflict=is_conflict))
             continue

@@ -328,7 +328,7 @@ def _require_manual_policy(call: Call, draft: Draft, path: TreePath) -> None:
 
     A file and a folder with the same name are still a conflict, if the caller may know of it.
     """
-    is_manual = call.node.repository.policies.at(path).asks
+    is_manual = call.node.repository.policies.at(path).needs_manual_resolution
     if not is_manual and not has_visible_entries(draft, path, call.caller.access):
         raise no_conflict(path)
 

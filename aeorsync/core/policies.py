@@ -75,13 +75,13 @@ class PathPolicy(msgspec.Struct, frozen=True):
         return self.copies is not None or bool(self.zones)
 
     @property
-    def asks(self) -> bool:
+    def needs_manual_resolution(self) -> bool:
         """Whether a user has to resolve concurrent versions."""
         return self.conflicts == "keep"
 
     def shown(self, visible: Visible) -> Visible:
         """Return the visible versions, without conflicts that need no manual resolution."""
-        return visible if self.asks or not visible.losers else Visible(visible.winner)
+        return visible if self.needs_manual_resolution or not visible.losers else Visible(visible.winner)
 
 
 def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:

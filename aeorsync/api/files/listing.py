@@ -403,7 +403,7 @@ def listing_item(node: Node, row: Child, access: Access) -> Item:
         etag=etag_headers.etag(node, row.path, row.entry),
         mtime=version.mtime // NS_PER_MS,
         executable=version.executable,
-        conflict=row.is_conflict and node.repository.policies.at(row.path).asks,
+        conflict=row.is_conflict and node.repository.policies.at(row.path).needs_manual_resolution,
         target=version.target if version.kind == Kind.SYMLINK else UNSET,
         mode=UNSET if version.kind == Kind.SYMLINK else f"{version.mode:o}",
         effective_permissions=flags,
