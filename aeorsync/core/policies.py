@@ -79,7 +79,7 @@ class PathPolicy(msgspec.Struct, frozen=True):
         """Whether a user has to resolve concurrent versions."""
         return self.conflicts == "keep"
 
-    def shown(self, visible: Visible) -> Visible:
+    def apply_conflict_policy(self, visible: Visible) -> Visible:
         """Return the visible versions, without conflicts that need no manual resolution."""
         return visible if self.needs_manual_resolution or not visible.losers else Visible(visible.winner)
 

@@ -141,7 +141,7 @@ class Repository(PlainRepository):
 
     def shown(self, path: TreePath, sight: Visible) -> Visible:
         """Return the visible versions of a path, omitting those that need no resolution."""
-        return self.policies.at(path).shown(sight) if sight.losers else sight
+        return self.policies.at(path).apply_conflict_policy(sight) if sight.losers else sight
 
     # Writing
 

@@ -58,7 +58,7 @@ def test_readers_see_one_winner_beside_its_losers_and_a_policy_hides_only_those(
         assert {sight.winner, *sight.losers} <= set(everything.versions)
         assert sight.winner not in sight.losers
         for conflicts, losers in (("keep", sight.losers), ("newest", ())):
-            shown = PathPolicy(conflicts=conflicts).shown(sight)
+            shown = PathPolicy(conflicts=conflicts).apply_conflict_policy(sight)
             assert (shown.winner, shown.losers) == (sight.winner, losers)
 
 

@@ -277,7 +277,7 @@ def version_status(
     knowledge. A version stands only if readers see it under the ``policy`` of its path.
     """
     if entry is not None:
-        sight = policy.shown(visible_versions(entry))
+        sight = policy.apply_conflict_policy(visible_versions(entry))
         if any(version.dot == dot for version in (sight.winner, *sight.losers)):
             return VersionStatus.STANDS
         # It was replaced, or a concurrent version is shown in its place.
