@@ -115,7 +115,7 @@ class PolicyTable:
         self.all: Final = dict(sorted(applied.items()))
         self._at: dict[TreePath, PathPolicy] = {}
         for folder, policy in self.all.items():  # sorted, so those above come first
-            above = DEFAULT_POLICY if folder == ROOT else self.at(parent(folder))
+            above = DEFAULT_POLICY if folder == ROOT else self.effective_policy(parent(folder))
             copies = above.copies if policy.copies is None else policy.copies
             self._at[folder] = PathPolicy(
                 above.consistency if policy.consistency is None else policy.consistency,
@@ -128,7 +128,7 @@ class PolicyTable:
         # Whether there is a folder whose content only some nodes keep.
         self.has_copies: Final = any(here.is_partially_replicated for here in self._at.values())
 
-    def at(self, path: TreePath) -> PathPolicy:
+    def effective_policy(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""
         if not self._at:
             return DEFAULT_POLICY

@@ -30,28 +30,28 @@ def test_each_field_is_inherited_from_the_nearest_folder_that_sets_it() -> None:
         a_b={"conflicts": "newest"},
         a_b_c={"writers": ()},
     )
-    assert known.at(TreePath("/a")) == PathPolicy("quorum", "keep", (7,))
-    assert known.at(TreePath("/a/x")) == PathPolicy("quorum", "keep", (7,))
-    assert known.at(TreePath("/a/b/x")) == PathPolicy("quorum", "newest", (7,))
-    assert known.at(TreePath("/a/b/c/x/y")) == PathPolicy("quorum", "newest", ())
+    assert known.effective_policy(TreePath("/a")) == PathPolicy("quorum", "keep", (7,))
+    assert known.effective_policy(TreePath("/a/x")) == PathPolicy("quorum", "keep", (7,))
+    assert known.effective_policy(TreePath("/a/b/x")) == PathPolicy("quorum", "newest", (7,))
+    assert known.effective_policy(TreePath("/a/b/c/x/y")) == PathPolicy("quorum", "newest", ())
 
 
 def test_policy_does_not_affect_sibling_folders() -> None:
     known = table(a={"conflicts": "newest"})
     for path in ("/", "/ab", "/b/a", "/a.txt"):
-        assert known.at(path) == DEFAULT_POLICY
-    assert PolicyTable().at(TreePath("/a")) == DEFAULT_POLICY
+        assert known.effective_policy(path) == DEFAULT_POLICY
+    assert PolicyTable().effective_policy(TreePath("/a")) == DEFAULT_POLICY
 
 
 def test_root_policy_applies_to_all_paths() -> None:
     known = PolicyTable([Policy(folder=TreePath("/"), conflicts="newest")])
-    assert known.at(TreePath("/")).conflicts == "newest"
-    assert known.at(TreePath("/a/b")).conflicts == "newest"
+    assert known.effective_policy(TreePath("/")).conflicts == "newest"
+    assert known.effective_policy(TreePath("/a/b")).conflicts == "newest"
 
 
 def test_subfolder_can_override_the_copies_and_zones_of_its_parent() -> None:
     known = table(a={"copies": 2, "zones": ("attic",)}, a_b={"copies": "all"}, a_b_c={"zones": ()})
-    found = [known.at(path) for path in ("/", "/a/x", "/a/b", "/a/b/c")]
+    found = [known.effective_policy(path) for path in ("/", "/a/x", "/a/b", "/a/b/c")]
     assert [(one.copies, one.zones) for one in found[1:3]] == [(2, ("attic",)), (None, ("attic",))]
     assert [one.is_partially_replicated for one in found] == [False, True, True, False]
 

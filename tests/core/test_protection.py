@@ -63,7 +63,7 @@ def test_a_policy_and_its_write_rights_apply_to_every_form(stated: str, stored: 
     table = PolicyTable(
         [Policy(folder=parse("/"), writers=(1,)), Policy(folder=parse(stated), writers=(2,))]
     )
-    assert table.at(parse(f"{stored}/a")).writers == (2,)
+    assert table.effective_policy(parse(f"{stored}/a")).writers == (2,)
     passing = [
         Filter.parse(*writable_filter(table, node)).passes(f"{stored}/a") for node in (1, 2)
     ]

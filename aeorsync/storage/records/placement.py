@@ -192,7 +192,7 @@ class Placement:
     def rules(self) -> dict[TreePath, Rule]:
         """Return the effective rule of each folder that has a policy."""
         table = self._policies.table
-        return {folder: (table.at(folder).copies, table.at(folder).zones) for folder in table.all}
+        return {folder: (table.effective_policy(folder).copies, table.effective_policy(folder).zones) for folder in table.all}
 
     @property
     def nodes(self) -> AbstractSet[int]:

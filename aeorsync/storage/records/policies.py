@@ -91,7 +91,7 @@ class Policies:
 
     def at(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""
-        return self.table.at(path)
+        return self.table.effective_policy(path)
 
     def is_lost(self, path: TreePath) -> bool:
         """Whether a path's policy is unknown because its record has never been readable."""
