@@ -113,11 +113,11 @@ class PolicyTable:
             applied[store] = _for_store(applied[_to_nfc_path(root)], applied.get(store))
         # The same policies plus those that stores inherit, by the NFC form of the folder.
         self.all: Final = dict(sorted(applied.items()))
-        self._at: dict[TreePath, PathPolicy] = {}
+        self._effective: dict[TreePath, PathPolicy] = {}
         for folder, policy in self.all.items():  # sorted, so those above come first
             above = DEFAULT_POLICY if folder == ROOT else self.effective_policy(parent(folder))
             copies = above.copies if policy.copies is None else policy.copies
-            self._at[folder] = PathPolicy(
+            self._effective[folder] = PathPolicy(
                 above.consistency if policy.consistency is None else policy.consistency,
                 above.conflicts if policy.conflicts is None else policy.conflicts,
                 above.writers if policy.writers is None else policy.writers,
@@ -126,18 +126,18 @@ class PolicyTable:
                 above.keep_versions if policy.keep_versions is None else policy.keep_versions,
             )
         # Whether there is a folder whose content only some nodes keep.
-        self.has_copies: Final = any(here.is_partially_replicated for here in self._at.values())
+        self.has_copies: Final = any(here.is_partially_replicated for here in self._effective.values())
 
     def effective_policy(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""
-        if not self._at:
+        if not self._effective:
             return DEFAULT_POLICY
         path = _to_nfc_path(path)
         while path != ROOT:
-            if path in self._at:
-                return self._at[path]
+            if path in self._effective:
+                return self._effective[path]
             path = parent(path)
-        return self._at.get(ROOT, DEFAULT_POLICY)
+        return self._effective.get(ROOT, DEFAULT_POLICY)
 
     def stated_folder(self, folder: TreePath) -> TreePath:
         """Return a folder in the Unicode form in which its policy was set, if it has one."""
@@ -147,7 +147,7 @@ class PolicyTable:
     @property
     def has_writers(self) -> bool:
         """Whether there is a folder in which only some nodes may write."""
-        return any(policy.writers for policy in self._at.values())
+        return any(policy.writers for policy in self._effective.values())
 
     @property
     def has_newest(self) -> bool:
