@@ -105,9 +105,9 @@ class PolicyTable:
         """
         known = {policy.folder: policy for policy in policies}
         # The policies as they were set, by folder.
-        self.stated: Final = dict(sorted(known.items()))
+        self.configured: Final = dict(sorted(known.items()))
         self.private_roots: Final = frozenset(private_roots)
-        applied = {_to_nfc_path(folder): policy for folder, policy in self.stated.items()}
+        applied = {_to_nfc_path(folder): policy for folder, policy in self.configured.items()}
         for root in sorted(self.private_roots):
             store = _to_nfc_path(store_of(root))
             applied[store] = _for_store(applied[_to_nfc_path(root)], applied.get(store))
@@ -141,8 +141,8 @@ class PolicyTable:
 
     def stated_folder(self, folder: TreePath) -> TreePath:
         """Return a folder in the Unicode form in which its policy was set, if it has one."""
-        same = (one for one in self.stated if to_nfc(one) == to_nfc(folder))
-        return folder if folder in self.stated else next(same, folder)
+        same = (one for one in self.configured if to_nfc(one) == to_nfc(folder))
+        return folder if folder in self.configured else next(same, folder)
 
     @property
     def has_writers(self) -> bool:

@@ -118,7 +118,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     """List the folder policies."""
     policies = call.node.repository.policies
     table, nodes = await bridge.run(lambda: policies.table), await _nodes(call)
-    items = [_state(policy, nodes, table) for policy in table.stated.values()]
+    items = [_state(policy, nodes, table) for policy in table.configured.values()]
     reply = PoliciesReply(items, unreadable=len(policies.unreadable))
     return list_response(call, reply, lambda one: one.path)
 

@@ -265,7 +265,7 @@ def _unversioned(call: Call, path: TreePath) -> list[str]:
 
     if is_unversioned(path):
         return [path]
-    inside = (one for one in repository.policies.table.stated if is_inside(one, path))
+    inside = (one for one in repository.policies.table.configured if is_inside(one, path))
     return [one for one in inside if is_unversioned(one) and access.may(one, Op.READ)]
 
 

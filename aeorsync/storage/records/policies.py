@@ -133,7 +133,7 @@ class Policies:
                     " it at another node, or remove that policy first"
                 )
             new = msgspec.structs.replace(old or Policy(folder=stated), **said)
-            check_writer_policies(_table_of(draft.view, [*table.stated.values(), new]))
+            check_writer_policies(_table_of(draft.view, [*table.configured.values(), new]))
             self._put(draft, new)
             return new
 
@@ -155,7 +155,7 @@ class Policies:
 
     def add_writer(self, draft: Draft, node_id: int, like: int) -> None:
         """Add a node to the writers of every policy that lists the node ``like``."""
-        for policy in self.table.stated.values():
+        for policy in self.table.configured.values():
             if like in (policy.writers or ()):
                 writers = tuple(sorted({*(policy.writers or ()), node_id}))
                 self._put(draft, msgspec.structs.replace(policy, writers=writers))
