@@ -139,7 +139,7 @@ class PolicyTable:
             path = parent(path)
         return self._effective.get(ROOT, DEFAULT_POLICY)
 
-    def stated_folder(self, folder: TreePath) -> TreePath:
+    def configured_spelling(self, folder: TreePath) -> TreePath:
         """Return a folder in the Unicode form in which its policy was set, if it has one."""
         same = (one for one in self.configured if to_nfc(one) == to_nfc(folder))
         return folder if folder in self.configured else next(same, folder)

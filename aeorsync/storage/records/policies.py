@@ -121,7 +121,7 @@ class Policies:
 
         def operation(draft: Draft) -> Policy:
             table = self.table
-            stated = table.stated_folder(folder)
+            stated = table.configured_spelling(folder)
             path = _path(stated)
             sight = draft.live(path)
             if sight is None and len(draft.inside(POLICIES)) >= MAX_POLICIES:
@@ -146,7 +146,7 @@ class Policies:
         """
 
         def operation(draft: Draft) -> None:
-            path = _path(self.table.stated_folder(folder))
+            path = _path(self.table.configured_spelling(folder))
             if draft.live(path) is None:
                 raise NotFoundError(f"{folder} has no policy of its own")
             delete_record(draft, path)
