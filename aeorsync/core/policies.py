@@ -154,7 +154,7 @@ class PolicyTable:
         """Whether any folder has the conflict policy `newest`."""
         return any(policy.conflicts == "newest" for policy in self.all.values())
 
-    def mark(self, may_know: Callable[[TreePath], bool]) -> str:
+    def conflict_fingerprint(self, may_know: Callable[[TreePath], bool]) -> str:
         """Return a fingerprint that changes whenever the conflict policies change.
 
         ``may_know`` returns whether the reader is allowed to know about a folder.
