@@ -126,7 +126,7 @@ class PolicyTable:
                 above.keep_versions if policy.keep_versions is None else policy.keep_versions,
             )
         # Whether there is a folder whose content only some nodes keep.
-        self.has_copies: Final = any(here.is_partially_replicated for here in self._effective.values())
+        self.has_partial_replication: Final = any(here.is_partially_replicated for here in self._effective.values())
 
     def effective_policy(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""

@@ -58,8 +58,8 @@ def test_subfolder_can_override_the_copies_and_zones_of_its_parent() -> None:
 
 def test_policy_table_reports_whether_any_folder_has_limited_placement() -> None:
     said = ({"copies": 2}, {"zones": ("attic",)}, {"copies": "all", "zones": (), "writers": (7,)})
-    assert [table(a=one).has_copies for one in said] == [True, True, False]
-    assert not PolicyTable().has_copies
+    assert [table(a=one).has_partial_replication for one in said] == [True, True, False]
+    assert not PolicyTable().has_partial_replication
 
 
 @pytest.mark.parametrize(("text", "copies"), [("all", "all"), ("1", 1), ("100", 100)])

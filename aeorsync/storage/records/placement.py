@@ -72,7 +72,7 @@ class Placement:
     @property
     def is_limited(self) -> bool:
         """See `ContentPlacement`."""
-        return self._policies.table.has_copies
+        return self._policies.table.has_partial_replication
 
     def keeps(self, key: bytes) -> bool:
         """See `ContentPlacement`."""
