@@ -254,7 +254,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             author=call.caller.author_mark,
             refusal=lambda path: refusal or call.node.member.write_refusal_at(path),
             witness=acknowledgment.writer,
-            is_alike=lambda: not call.node.repository.policies.table.has_writers,
+            is_alike=lambda: not call.node.repository.policies.table.has_restricted_writers,
         )
         try:
             response = await _run_handler(

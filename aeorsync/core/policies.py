@@ -145,7 +145,7 @@ class PolicyTable:
         return folder if folder in self.configured else next(same, folder)
 
     @property
-    def has_writers(self) -> bool:
+    def has_restricted_writers(self) -> bool:
         """Whether there is a folder in which only some nodes may write."""
         return any(policy.writers for policy in self._effective.values())
 
