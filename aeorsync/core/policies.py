@@ -150,7 +150,7 @@ class PolicyTable:
         return any(policy.writers for policy in self._effective.values())
 
     @property
-    def has_newest(self) -> bool:
+    def has_newest_wins(self) -> bool:
         """Whether any folder has the conflict policy `newest`."""
         return any(policy.conflicts == "newest" for policy in self.all.values())
 
@@ -161,7 +161,7 @@ class PolicyTable:
         """
         conflict_policies = [(one.folder, one.conflicts) for one in self.all.values() if one.conflicts]
         known = [one for one in conflict_policies if may_know(one[0])]
-        if not self.has_newest or not known:
+        if not self.has_newest_wins or not known:
             return ""
         return content_hash(msgspec.msgpack.encode(known)).hex()[:_MARK_DIGITS]
 

@@ -100,7 +100,7 @@ class Counters:
             began = wall.monotonic()
             if self._sizes is None or began >= self._sizes_until:
                 self._sizes = repository.sizes()
-                if self._sizes.conflicts and repository.policies.table.has_newest:
+                if self._sizes.conflicts and repository.policies.table.has_newest_wins:
                     # The store counts every path with other versions, whatever its policy.
                     count = sum(1 for _ in repository.conflicts())
                     self._sizes = replace(self._sizes, conflicts=count)
