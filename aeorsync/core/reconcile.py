@@ -84,7 +84,7 @@ class Verb(Enum):
 class Base(Enum):
     """The state that the client names as the base of its upload or deletion."""
 
-    AGREED = "the synced state"
+    SYNCED = "the synced state"
     REMOTE = "the current remote state"
     NOTHING = "nothing"
 
@@ -111,7 +111,7 @@ class Decision(NamedTuple):
 
     verb: Verb
     # For an upload or a remote deletion: the state on which it is based.
-    base: Base = Base.AGREED
+    base: Base = Base.SYNCED
     is_conflict: bool = False  # for an upload: whether the server will then have two versions
     reason: Reason | None = None  # for `Verb.KEEP`: why both sides stay as they are
 
@@ -227,7 +227,7 @@ def _conflict_base(synced: State | None) -> Base:
     # A directory has no version that could serve as a base.
     if synced is None or synced.kind is Kind.DIRECTORY:
         return Base.NOTHING
-    return Base.AGREED
+    return Base.SYNCED
 
 
 def _apply_policy(decision: Decision, policy: Policy) -> Decision:

@@ -145,7 +145,7 @@ TOUCHED = State(Kind.FILE, b"old", mtime_ns=9)
 @pytest.mark.parametrize(
     ("agreed", "local", "remote", "expected"),
     [
-        (OLD, MINE, THEIRS, Decision(Verb.UPLOAD, Base.AGREED, is_conflict=True)),
+        (OLD, MINE, THEIRS, Decision(Verb.UPLOAD, Base.SYNCED, is_conflict=True)),
         (None, MINE, THEIRS, Decision(Verb.UPLOAD, Base.NOTHING, is_conflict=True)),
         (FOLDER, MINE, THEIRS, Decision(Verb.UPLOAD, Base.NOTHING, is_conflict=True)),
         (OLD, MINE, None, Decision(Verb.UPLOAD, Base.NOTHING)),

@@ -34,7 +34,7 @@ def decide_mode(
     ):
         return Decision(Verb.DOWNLOAD)
     if change is not None and change.has_new_mode and direction is not Direction.PULL:
-        return Decision(Verb.UPLOAD, Base.AGREED if reported is None else Base.REMOTE)
+        return Decision(Verb.UPLOAD, Base.SYNCED if reported is None else Base.REMOTE)
     return None
 
 

@@ -330,12 +330,12 @@ class _PathStates(NamedTuple):
         synced = self.synced
         assert synced is not None, "the plan deletes a path that was never synced"  # noqa: S101
         # Delete only the synced version. The user has not deleted any other, even an equal one.
-        is_seen = decision.base is Base.AGREED and bool(synced.base)
+        is_seen = decision.base is Base.SYNCED and bool(synced.base)
         return DeleteRemote(path, synced, synced.base if is_seen else self._base(decision.base))
 
     def _base(self, base: Base) -> str:
         match base:
-            case Base.AGREED:
+            case Base.SYNCED:
                 return self._synced_base()
             case Base.REMOTE:
                 return "" if self.reported is None else self.reported.base
