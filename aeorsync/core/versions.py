@@ -103,14 +103,14 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return modes.media_type(self.content_type)
 
     @property
-    def closed(self) -> int:
+    def restricted_read_bits(self) -> int:
         """The read permission bits that were taken away, see `modes`."""
         return modes.closed(self.content_type)
 
     @property
     def is_reopened(self) -> bool:
         """Whether a mode change made the file readable by everyone again. See `modes`."""
-        return modes.has_mark(self.content_type) and not self.closed
+        return modes.has_mark(self.content_type) and not self.restricted_read_bits
 
     @property
     def mode(self) -> int:

@@ -566,7 +566,7 @@ class DiffPage:
             mode=f"{version.mode:o}",
             # An edit made without knowledge of a chmod 600 must not make the copies readable
             # again.
-            reopened=version.is_reopened and not any(one.closed for one in entry.versions),
+            reopened=version.is_reopened and not any(one.restricted_read_bits for one in entry.versions),
             version=version.id,
             updated_at=version.updated,
             mtime_ns=version.mtime,

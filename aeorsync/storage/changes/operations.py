@@ -532,7 +532,7 @@ def _with_mode_of(saved: Version, state: State) -> State:
 
 def _copy_one(draft: Draft, version: Version, target: TreePath, conditions: Conditions) -> None:
     if version.kind == Kind.DIRECTORY:
-        make_folder(draft, target, closed=version.closed)
+        make_folder(draft, target, closed=version.restricted_read_bits)
     elif version.kind == Kind.SYMLINK:
         put_link(draft, target, LinkState(version.target, version.content), conditions)
     else:

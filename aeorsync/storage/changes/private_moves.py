@@ -48,7 +48,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
     if is_leaf(draft.live(target)) or {*map(from_key, draft.inside(target))} - {ignore_file}:
         raise ConflictError(f"{target} exists, so the private folder {root} was not moved")
     old = draft.live(store)
-    operations.make_folder(draft, target, closed=0 if old is None else old.winner.closed)
+    operations.make_folder(draft, target, closed=0 if old is None else old.winner.restricted_read_bits)
     for name in dict.fromkeys(path[len(store) + 1 :].partition("/")[0] for path in inside):
         source, goal = TreePath(f"{store}/{name}"), TreePath(f"{target}/{name}")
         operations.rename(draft, source, goal, access=access, replaces=True)
