@@ -120,7 +120,7 @@ class _Rule:
         is_plain = self.glob.text in {_ALL, self.target, f"{self.target}/{_ALL}"}
         return 0 if is_plain else _MATCH + self.glob.weight
 
-    def leads_through(self, nfc_path: str) -> bool:
+    def allows_descendant_of(self, nfc_path: str) -> bool:
         """Whether an NFC path is an ancestor of a path that the rule allows."""
         if not self.flags or self.glob.is_negated:
             return False
@@ -216,8 +216,8 @@ class Rules:
         for rule in self.rules:
             if rule.matches(path, nfc_path):
                 flags = rule.flags if in_store is None else self.flags(path)
-                return Op.LIST in flags or rule.leads_through(nfc_path)
-            if rule.leads_through(nfc_path):
+                return Op.LIST in flags or rule.allows_descendant_of(nfc_path)
+            if rule.allows_descendant_of(nfc_path):
                 return True
         return False
 
