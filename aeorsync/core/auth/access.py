@@ -130,7 +130,7 @@ class _Rule:
         """Whether the glob begins with ``folder``, and so matches nothing outside it."""
         return self.prefix.startswith(f"{to_nfc(folder)}/")
 
-    def is_about(self, path: str) -> bool:
+    def names_path(self, path: str) -> bool:
         """Whether the glob is ``path``, or has its first wildcard directly below it."""
         return self.prefix == f"{to_nfc(path)}/"
 
@@ -181,7 +181,7 @@ class Rules:
             return flags
         if path in self.private_roots:
             # `/diary/**` shows the marker file, as it would show a directory.
-            inside = (one.flags for one in self._before(rule) if one.is_about(path))
+            inside = (one.flags for one in self._before(rule) if one.names_path(path))
             return flags | (next(inside, flags) & _SEEING)
         # A store that a caller creates inside another store must not escape the outer store's
         # rules.
@@ -199,7 +199,7 @@ class Rules:
             return None
         earlier, nfc_root, nfc_path = self._before(own), to_nfc(root), to_nfc(root + rest)
         for_inside = (one for one in earlier if one.matches(root + rest, nfc_path))
-        for_marker = (one for one in earlier if one.is_about(root) and one.matches(root, nfc_root))
+        for_marker = (one for one in earlier if one.names_path(root) and one.matches(root, nfc_root))
         return next(chain(for_inside, for_marker), None)
 
     def _before(self, rule: _Rule | None) -> list[_Rule]:
@@ -246,7 +246,7 @@ class Rules:
         If so, they grant nothing beyond that.
         """
         return any(
-            rule.is_within(store) if rule.flags else rule.is_about(store) for rule in self.rules
+            rule.is_within(store) if rule.flags else rule.names_path(store) for rule in self.rules
         )
 
     def targets(self, op: Op) -> set[str]:
