@@ -188,12 +188,12 @@ class Rules:
         for number, (root, rest) in enumerate(enclosing_stores(path)):
             if number == _MAX_STORES:
                 return frozenset()
-            if (inherited := self._rule_of_root(root, rest, rule)) is not None:
+            if (inherited := self._private_folder_rule(root, rest, rule)) is not None:
                 is_opened = number == 0 and root in self.private_roots
                 flags = inherited.flags if is_opened else inherited.flags & flags
         return flags
 
-    def _rule_of_root(self, root: TreePath, rest: str, own: _Rule | None) -> _Rule | None:
+    def _private_folder_rule(self, root: TreePath, rest: str, own: _Rule | None) -> _Rule | None:
         """Return the rule of a private folder, if it precedes the store path's ``own`` rule."""
         if own is not None and own.is_within(store_of(root)):
             return None
