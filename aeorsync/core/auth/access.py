@@ -181,7 +181,7 @@ class Rules:
             return flags
         if path in self.private_roots:
             # `/diary/**` shows the marker file, as it would show a directory.
-            inside = (one.flags for one in self._before(rule) if one.names_path(path))
+            inside = (one.flags for one in self._rules_before(rule) if one.names_path(path))
             return flags | (next(inside, flags) & _SEEING)
         # A store that a caller creates inside another store must not escape the outer store's
         # rules.
@@ -197,12 +197,12 @@ class Rules:
         """Return the rule of a private folder, if it precedes the store path's ``own`` rule."""
         if own is not None and own.is_within(store_of(root)):
             return None
-        earlier, nfc_root, nfc_path = self._before(own), to_nfc(root), to_nfc(root + rest)
+        earlier, nfc_root, nfc_path = self._rules_before(own), to_nfc(root), to_nfc(root + rest)
         for_inside = (one for one in earlier if one.matches(root + rest, nfc_path))
         for_marker = (one for one in earlier if one.names_path(root) and one.matches(root, nfc_root))
         return next(chain(for_inside, for_marker), None)
 
-    def _before(self, rule: _Rule | None) -> list[_Rule]:
+    def _rules_before(self, rule: _Rule | None) -> list[_Rule]:
         return list(takewhile(lambda one: one is not rule, self.rules))
 
     def may_enter(self, path: str) -> bool:
