@@ -237,10 +237,10 @@ class Rules:
         """See `Access.with_private_folders`."""
         granted = {rule.target for rule in self.rules if rule.flags and rule.target}
         roots = filter(has_store, (path for target in granted for path in spellings(target)))
-        opened = frozenset(root for root in roots if not self._states_access_to(store_of(root)))
+        opened = frozenset(root for root in roots if not self._has_explicit_store_rule(store_of(root)))
         return Rules(self.rules, private_roots=opened) if opened else self
 
-    def _states_access_to(self, store: TreePath) -> bool:
+    def _has_explicit_store_rule(self, store: TreePath) -> bool:
         """Whether rules name a store or grant part of it.
 
         If so, they grant nothing beyond that.
