@@ -249,7 +249,7 @@ class Rules:
             rule.is_within(store) if rule.flags else rule.names_path(store) for rule in self.rules
         )
 
-    def targets(self, op: Op) -> set[str]:
+    def allowed_roots(self, op: Op) -> set[str]:
         """Return folders that contain every path where ``op`` may be allowed."""
         allowing = [rule for rule in self.rules if op in rule.flags]
         targets = {ROOT if rule.glob.is_negated else rule.target or ROOT for rule in allowing}
@@ -331,7 +331,7 @@ class Access:
             return []
         found: set[str] = {ROOT}
         for rules in self.layers:
-            targets = rules.targets(op)
+            targets = rules.allowed_roots(op)
             if ROOT not in targets:
                 found = targets
         return [path for path in sorted(found) if not any(_is_below(path, o) for o in found)]
