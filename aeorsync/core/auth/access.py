@@ -205,12 +205,12 @@ class Rules:
     def _rules_before(self, rule: _Rule | None) -> list[_Rule]:
         return list(takewhile(lambda one: one is not rule, self.rules))
 
-    def may_enter(self, path: str) -> bool:
+    def may_list(self, path: str) -> bool:
         """Whether the folder ``path`` can be listed: it, or something below it, is allowed."""
         in_store = split_store_path(path)
         if in_store is not None and in_store[0] in self.private_roots:
             root, rest = in_store
-            if Op.LIST in self.flags(path) or (not rest and self.may_enter(root)):
+            if Op.LIST in self.flags(path) or (not rest and self.may_list(root)):
                 return True
         nfc_path = to_nfc(path)
         for rule in self.rules:
@@ -319,7 +319,7 @@ class Access:
 
     def may_enter(self, path: str) -> bool:
         """Whether the folder ``path`` can be listed; only its allowed children are shown."""
-        return not self.is_nobody and all(rules.may_enter(path) for rules in self.layers)
+        return not self.is_nobody and all(rules.may_list(path) for rules in self.layers)
 
     def may_know(self, path: str) -> bool:
         """Whether the caller may learn that ``path`` exists."""
