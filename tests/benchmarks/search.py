@@ -76,7 +76,7 @@ def make_index(path: Path, names: int, texts: int) -> None:
 
 def asked_ms(path: Path, looks: SearchFields, words: str, glob: str | None = None) -> float:
     """Processor time of the first page, with its snippets, for a key that may read ``glob``."""
-    access = EVERYTHING if glob is None else Access.of([[(glob, "-r--l---")]])
+    access = EVERYTHING if glob is None else Access.from_rule_lists([[(glob, "-r--l---")]])
 
     def allows(key: bytes, _found_in: FoundIn) -> bool:
         return access.may(from_key(key), Op.READ)

@@ -24,7 +24,7 @@ def test_a_denial_matches_every_unicode_form(stated: str, stored: str) -> None:
         [(f"**/{name}/*.txt", DENY), ("**", READ)],
         [(f"!{stated}/**", READ)],
     ):
-        access = Access.of([rules])
+        access = Access.from_rule_lists([rules])
         assert not access.may(f"{stored}/pay.txt", Op.READ)
         assert access.may("/Jurgen/Buro/pay.txt", Op.READ)
 
@@ -32,7 +32,7 @@ def test_a_denial_matches_every_unicode_form(stated: str, stored: str) -> None:
 @STATED
 @STORED
 def test_a_grant_opens_every_unicode_form(stated: str, stored: str) -> None:
-    access = Access.of([[(f"{stated}/**", READ)]])
+    access = Access.from_rule_lists([[(f"{stated}/**", READ)]])
     assert access.may(f"{stored}/a", Op.READ)
     assert access.may_enter(stored.rpartition("/")[0])
     assert stored in access.bounds(Op.READ)
@@ -40,12 +40,12 @@ def test_a_grant_opens_every_unicode_form(stated: str, stored: str) -> None:
 
 
 def test_a_denial_that_matches_only_the_stored_bytes_still_applies() -> None:
-    access = Access.of([[("/Ju*/**", DENY), ("**", READ)]])
+    access = Access.from_rule_lists([[("/Ju*/**", DENY), ("**", READ)]])
     assert not access.may(f"{DECOMPOSED}/a", Op.READ)
 
 
 def test_the_number_of_searched_spellings_is_limited() -> None:
-    access = Access.of([[("/\u00fc" * 100 + "/**", READ)]])
+    access = Access.from_rule_lists([[("/\u00fc" * 100 + "/**", READ)]])
     assert "/u\u0308" * 100 in access.bounds(Op.READ)
     assert len(access.bounds(Op.READ)) <= 32
 
@@ -87,5 +87,5 @@ def test_a_peer_may_read_exactly_what_the_filter_of_its_link_sends_it(path: str)
 
 
 def test_a_key_does_not_share_the_readable_chunks_of_a_peer_with_the_same_globs() -> None:
-    key = Access.of([[("/diary", DENY), ("**", READ)]])
+    key = Access.from_rule_lists([[("/diary", DENY), ("**", READ)]])
     assert key.digest != Access.reading([], ["/diary"]).digest

@@ -118,7 +118,7 @@ def test_paths_hidden_by_rules_are_not_examined(kept: Kept, glob: str, found: li
         put(kept.repository, f"/hidden/file {number}", f"a file, {number}".encode())
     kept.take_in({"/files/open/file": b"a file", "/files/open/other.md": b"a file as well"})
     rules = [(glob, "-r--l---")]
-    access = Access.of([rules])
+    access = Access.from_rule_lists([rules])
     seen = set()
 
     def allows(key: bytes, found_in: FoundIn) -> bool:
@@ -150,7 +150,7 @@ def test_all_query_strategies_return_the_same_texts(
     assert set(kept.find("annual*")) == {f"/{name}.txt" for name in texts if name != "none"}
     assert kept.find('"annual report"') == ["/phrase.txt"]
     rules = [("/{end,phrase}.txt", "-r--l---")]
-    access = Access.of([rules])
+    access = Access.from_rule_lists([rules])
     found = kept.find(
         "annual", rules=rules, allows=lambda key, _: access.may(from_key(key), Op.READ)
     )
@@ -195,18 +195,18 @@ def test_hint_matches_every_path_that_its_rule_allows(example: tuple[str, str]) 
     path, glob = example
     if not Glob.parse(glob).matches(path):
         return
-    access = Access.of([[(glob, "-r--l---")]])
+    access = Access.from_rule_lists([[(glob, "-r--l---")]])
     assert all(fits(hint, path) for hint in hints(b"", access))
 
 
 @pytest.mark.parametrize("glob", ["**", "!/a/**", "/*/*", "/**", "**/[ab]*", "**/é*"])
 def test_unconstrained_glob_has_no_hint(glob: str) -> None:
-    access = Access.of([[("/a/**", "-r--l---"), (glob, "-r--l---")]])
+    access = Access.from_rule_lists([[("/a/**", "-r--l---"), (glob, "-r--l---")]])
     assert list(hints(b"", access)) == []
 
 
 def test_each_list_of_rules_gives_hints() -> None:
-    access = Access.of(
+    access = Access.from_rule_lists(
         [[("**/*.pdf", "-r--l---")], [("/docs/**", "-r--l---"), ("/x", "c-------")]]
     )
 

@@ -16,7 +16,7 @@ from tests.storage.shortcuts import texts
 from tests.support.clock import FakeClock
 from tests.support.repositories import do, put
 
-ACCESS = Access.of([[("/open/**", "-r------"), ("/single", "-r------")]])
+ACCESS = Access.from_rule_lists([[("/open/**", "-r------"), ("/single", "-r------")]])
 
 
 def expected(node: Repository, paths: list[str]) -> set[bytes]:
@@ -68,11 +68,11 @@ def test_bounds_cover_all_allowed_paths() -> None:
     assert EVERYTHING.bounds(Op.READ) == ["/"]
     assert NOTHING.bounds(Op.READ) == []
     assert ACCESS.bounds(Op.READ) == ["/open", "/single"]
-    assert Access.of([[("/a/**", "-r------"), ("/a/b/*", "-r------")]]).bounds(Op.READ) == ["/a"]
-    assert Access.of([[("!/a/**", "-r------")]]).bounds(Op.READ) == ["/"]
-    assert Access.of([[("**/x", "-r------"), ("/a/**", "-r------")]]).bounds(Op.READ) == ["/"]
-    assert Access.of([[("/a/**", "c-------")]]).bounds(Op.READ) == []
-    both = Access.of([[("**", "-r------")], [("/a/**", "-r------")]])
+    assert Access.from_rule_lists([[("/a/**", "-r------"), ("/a/b/*", "-r------")]]).bounds(Op.READ) == ["/a"]
+    assert Access.from_rule_lists([[("!/a/**", "-r------")]]).bounds(Op.READ) == ["/"]
+    assert Access.from_rule_lists([[("**/x", "-r------"), ("/a/**", "-r------")]]).bounds(Op.READ) == ["/"]
+    assert Access.from_rule_lists([[("/a/**", "c-------")]]).bounds(Op.READ) == []
+    both = Access.from_rule_lists([[("**", "-r------")], [("/a/**", "-r------")]])
     assert both.bounds(Op.READ) == ["/a"]
 
 

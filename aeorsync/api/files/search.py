@@ -149,7 +149,7 @@ async def search_for_peer(call: Call) -> Json[SearchReply]:
     request = await call.body(NodeSearch)
     index = _require_search_index(call.node)
     peer_access = scope_of_caller(call).access
-    own = rules.Access.of(
+    own = rules.Access.from_rule_lists(
         [pair for rule in layer for pair in rule.items()] for layer in request.rules
     )
     search_request = SearchRequest(

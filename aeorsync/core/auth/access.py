@@ -266,7 +266,7 @@ class Access:
     is_nobody: bool = False  # whether nothing is allowed, because the user was granted nothing
 
     @classmethod
-    def of(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
+    def from_rule_lists(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
         """Return the intersection of lists of (glob, flags). Empty lists impose no restriction."""
         return cls(tuple(Rules.parse(layer) for layer in layers if layer))
 

@@ -162,7 +162,7 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
     ``user`` is the `UserRecord.limits` of the key's user. Its first list holds the granted rules.
     """
     lists = [*user, record.rules, *record.bounds]
-    access = Access.of([(rule.glob, rule.permitted) for rule in rules] for rules in lists)
+    access = Access.from_rule_lists([(rule.glob, rule.permitted) for rule in rules] for rules in lists)
     if record.user_id == ROOT:
         return access
     needs_user = record.leans_on_user or not record.is_limited

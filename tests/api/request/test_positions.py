@@ -9,8 +9,8 @@ from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.replication.cursors import Cursor, Phase
 
 SECRET = b"s" * 32
-RULES = Access.of([[("/a/**", "-r--l---")]])
-OTHER = Access.of([[("/a/**", "-r------")]])
+RULES = Access.from_rule_lists([[("/a/**", "-r--l---")]])
+OTHER = Access.from_rule_lists([[("/a/**", "-r------")]])
 ROOT = "ab" * 32
 MINE = FeedPositions(SECRET, RULES)
 NUMBERS = st.integers(0, 2**63 - 1)

@@ -103,8 +103,8 @@ async def test_number_of_concurrently_walking_callers_is_limited() -> None:
 
 def test_inline_row_limit_drops_for_concurrent_reads_or_slow_rules() -> None:
     limit = WalkLimit()
-    plain = Access.of([[(f"/team/{number}/**", "-r--l---") for number in range(100)]])
-    slow = Access.of([[(f"/team/*a*{number}", "-r--l---") for number in range(100)]])
+    plain = Access.from_rule_lists([[(f"/team/{number}/**", "-r--l---") for number in range(100)]])
+    slow = Access.from_rule_lists([[(f"/team/*a*{number}", "-r--l---") for number in range(100)]])
     with (
         limit.inline_row_limit(b"a", plain, 999) as one,
         limit.inline_row_limit(b"a", EVERYTHING, 999) as two,

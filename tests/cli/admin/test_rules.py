@@ -34,7 +34,7 @@ NAMES = st.text(
 
 def access(**words: list[str]) -> Access:
     stated = read_rules(AccessOptions(**words).to_api_rules() or [])
-    return Access.of([[(one.glob, one.permitted) for one in stated]])
+    return Access.from_rule_lists([[(one.glob, one.permitted) for one in stated]])
 
 
 def test_no_options_give_no_rules() -> None:

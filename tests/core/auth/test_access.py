@@ -13,7 +13,7 @@ ASSETS = [("/assets/**", "-r--l---"), ("**", "--------")]
 
 
 def access(*rules: tuple[str, str]) -> Access:
-    return Access.of([rules])
+    return Access.from_rule_lists([rules])
 
 
 def test_the_first_rule_that_matches_decides() -> None:
@@ -22,7 +22,7 @@ def test_the_first_rule_that_matches_decides() -> None:
 
 
 def test_empty_rule_list_does_not_restrict_and_nobody_is_denied_everything() -> None:
-    assert Access.of([[]]).is_everything
+    assert Access.from_rule_lists([[]]).is_everything
     assert EVERYTHING.may("/x", Op.DELETE)
     assert not NOTHING.may("/x", Op.READ)
     assert not NOTHING.may_enter("/")
@@ -51,7 +51,7 @@ def test_earlier_deny_rule_prevents_entering_an_ancestor() -> None:
 
 
 def test_all_layers_have_to_allow() -> None:
-    both = Access.of([[("/a/**", "crudl---")], [("/a/b/**", "-r--l---")]])
+    both = Access.from_rule_lists([[("/a/**", "crudl---")], [("/a/b/**", "-r--l---")]])
 
     assert both.flags("/a/b/c") == "-r--l---"
     assert not both.may("/a/c", Op.READ)
@@ -62,7 +62,7 @@ def test_all_layers_have_to_allow() -> None:
 def test_access_digest_changes_with_the_rules() -> None:
     rules = [ASSETS, ASSETS[:1], ASSETS[::-1], [("/assets/**", "-r------")], []]
     known = [access(*some).digest for some in rules] + [NOTHING.digest]
-    known.append(Access.of([ASSETS, ASSETS]).digest)
+    known.append(Access.from_rule_lists([ASSETS, ASSETS]).digest)
 
     assert len(set(known)) == len(known)
     assert access(*ASSETS).digest == access(*ASSETS).digest
@@ -90,10 +90,10 @@ def test_invalid_flags_are_rejected(flags: str) -> None:
 
 def test_access_round_trips_through_its_stated_rules() -> None:
     layers = [[("/a/**", "crudl---"), ("!/b", "-r------")], [("**", "-r--l---")]]
-    access = Access.of(layers)
+    access = Access.from_rule_lists(layers)
     told = [[pair for rule in layer for pair in rule.items()] for layer in access.rule_lists]
     assert told == layers
-    assert Access.of(told).digest == access.digest
+    assert Access.from_rule_lists(told).digest == access.digest
     assert EVERYTHING.rule_lists == []
 
 

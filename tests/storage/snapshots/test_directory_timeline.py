@@ -205,7 +205,7 @@ def test_renaming_a_directory_or_moving_it_elsewhere_is_not_damage(node, clock, 
     renamed = (None, {"renamed": 6})
     assert summary(node) == summary(node, "/") == [renamed, renamed, (None, {"added": 12})]
     # For a key that may not read the target, the files are gone.
-    inside = Access.of([[("/d/**", "-r--l---")]])
+    inside = Access.from_rule_lists([[("/d/**", "-r--l---")]])
     assert summary(node, access=inside)[0] == ("deleted", {"deleted": 6})
 
 
@@ -257,7 +257,7 @@ def test_damage_keeps_its_time_when_its_versions_were_thinned_out(node, clock, a
 
 @pytest.mark.usefixtures("ada")
 def test_hidden_and_purged_files_leave_no_trace(node, clock) -> None:
-    visible = Access.of([[("/d/secret/**", "--------"), ("**", "-r--l---")]])
+    visible = Access.from_rule_lists([[("/d/secret/**", "--------"), ("**", "-r--l---")]])
     expected = [(one.began, one.changes) for one in groups(node)]
     bob = Writer(node, clock, BOB)
     for text in ("first", "second"):

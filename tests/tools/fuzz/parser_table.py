@@ -542,7 +542,7 @@ def matched(data: bytes) -> globs.Globs:
 def rules(data: bytes) -> object:
     pairs = msgspec.json.decode(data, type=list[dict[str, str]], strict=False)
     read = api_keys.read_rules(pairs)
-    found = access.Access.of([[(rule.glob, rule.permitted) for rule in read]])
+    found = access.Access.from_rule_lists([[(rule.glob, rule.permitted) for rule in read]])
     for path in ("/", "/a", "/a/b", "/a/" + "b" * 100):
         found.may(path, access.Op.READ)
         found.may_enter(path)
@@ -603,7 +603,7 @@ def claims(data: bytes) -> object:
 
 
 VECTOR: Final = ((1, 2), (1 << 40, 7))
-PLACES: Final = positions.FeedPositions(SECRET, access.Access.of([[("/a/**", "-r--l---")]]))
+PLACES: Final = positions.FeedPositions(SECRET, access.Access.from_rule_lists([[("/a/**", "-r--l---")]]))
 
 
 def cursor_or_refusal(found: object) -> Any:
