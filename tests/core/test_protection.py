@@ -81,11 +81,11 @@ def test_write_rights_that_are_too_long_in_every_form_keep_the_stated_form() -> 
 def test_a_peer_may_read_exactly_what_the_filter_of_its_link_sends_it(path: str) -> None:
     # Otherwise the peer is refused the bytes of its files, and a purge does not wait for it.
     excluded = ["/diary", "/diary/**"]
-    access = Access.reading([], excluded).with_cache()
+    access = Access.read_only([], excluded).with_cache()
     assert access.may(path, Op.READ) == Filter.parse(None, excluded).passes(path)
     assert access.may_enter(path) == access.may(path, Op.READ)
 
 
 def test_a_key_does_not_share_the_readable_chunks_of_a_peer_with_the_same_globs() -> None:
     key = Access.from_rule_lists([[("/diary", DENY), ("**", READ)]])
-    assert key.digest != Access.reading([], ["/diary"]).digest
+    assert key.digest != Access.read_only([], ["/diary"]).digest

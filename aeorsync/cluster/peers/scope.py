@@ -78,7 +78,7 @@ class PeerScope(msgspec.Struct, frozen=True, dict=True):
         """These globs as access rules."""
         if self.is_everything:
             return access.EVERYTHING
-        return Access.reading(self.sync_paths or (), self.excludes or ())
+        return Access.read_only(self.sync_paths or (), self.excludes or ())
 
     @cached_property
     def mark(self) -> str:

@@ -271,7 +271,7 @@ class Access:
         return cls(tuple(Rules.parse(layer) for layer in layers if layer))
 
     @classmethod
-    def reading(cls, included: Sequence[str], excluded: Sequence[str]) -> "Access":
+    def read_only(cls, included: Sequence[str], excluded: Sequence[str]) -> "Access":
         """Return read-only access to the paths selected by globs.
 
         An empty ``included`` means all paths. ``excluded`` takes precedence. As in the filter of a

@@ -124,7 +124,7 @@ def test_history_from_an_unreadable_source_path_is_hidden(node, clock) -> None:
     move(node, "/secret", "/shown")
     later(clock)
     put(node, "/shown/a", b"newest")
-    reader = Access.reading(["/shown/**"], [])
+    reader = Access.read_only(["/shown/**"], [])
     with node.view() as view:
         [one] = differences(view, parse("/shown/a"), then, reader)
     assert one.was is None
@@ -301,6 +301,6 @@ def test_read_only_key_cannot_restore_a_folder(node, clock) -> None:
     do(node, make_folder, "/d/empty")
     then = later(clock)
     do(node, delete, "/d/empty")
-    reader = Access.reading([], [])
+    reader = Access.read_only([], [])
     with pytest.raises(NotFoundError):
         go_back(node, then, "/d", reader)
