@@ -182,7 +182,7 @@ async def put_chunk(call: Call) -> Json[StoredReply]:
         call.caller.owner, call.caller.access, [name]
     )
     # A caller with rules must not learn which chunks others have uploaded.
-    is_new = result.created if call.caller.access.is_everything else not before
+    is_new = result.created if call.caller.access.is_unrestricted else not before
     if is_new:
         return json_response(StoredReply("created", name.hex()), 201)
     return json_response(StoredReply("exists", name.hex()))

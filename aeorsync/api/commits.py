@@ -395,7 +395,7 @@ def _path_and_base(
     # Not `error_path`: a commit has thousands of changes, and `try` costs nothing without errors.
     try:
         path = _non_root_path(item.path)
-        if not caller.access.is_everything and not any(caller.access.may(path, op) for op in ops):
+        if not caller.access.is_unrestricted and not any(caller.access.may(path, op) for op in ops):
             raise not_found_error(path)
         return path, None if item.base is None else etag_headers.base_vector(node, path, item.base)
     except AeorError as error:

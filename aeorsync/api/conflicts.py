@@ -135,7 +135,7 @@ def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Co
     """
     if paths.is_system(conflict.path) or not access.may(conflict.path, Op.READ):
         return None
-    if not conflict.is_file_and_folder or access.is_everything:
+    if not conflict.is_file_and_folder or access.is_unrestricted:
         return conflict
     with node.repository.view() as view:
         is_both = permissions.has_visible_entry(access, view, conflict.path)

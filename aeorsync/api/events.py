@@ -99,7 +99,7 @@ class _EventFilter:
     @property
     def is_unrestricted(self) -> bool:
         """Whether the caller has no rules."""
-        return self.positions.access.is_everything
+        return self.positions.access.is_unrestricted
 
     def accepts(self, kind: str) -> bool:
         """Whether the client requested events of this type."""
@@ -266,7 +266,7 @@ class _EventProducer:
 
     def __init__(self, call: Call, event_filter: _EventFilter, position: int | None) -> None:
         node = self._node = call.node
-        self._is_unrestricted_root = call.caller.is_root and call.caller.access.is_everything
+        self._is_unrestricted_root = call.caller.is_root and call.caller.access.is_unrestricted
         self._filter = event_filter
         if node.bus not in _feed_readers:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)

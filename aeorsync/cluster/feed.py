@@ -96,7 +96,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         """Return whether the reader gets the changes of a path."""
         if is_system_key(key) and not self.shows_system:
             return False
-        may_read = self.access.is_everything or self.access.may(from_key(key), Op.READ)
+        may_read = self.access.is_unrestricted or self.access.may(from_key(key), Op.READ)
         return may_read and is_wanted(self.wanted, key) and is_wanted(self.given.filter, key)
 
     def names_hidden_path(self, step: "Step") -> bool:

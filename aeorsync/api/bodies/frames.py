@@ -161,7 +161,7 @@ class ChunkReceiver:
         before = await self._call.node.files.chunk_access.record_uploads(
             caller.owner, caller.access, self._chunk_ids
         )
-        if not caller.access.is_everything:
+        if not caller.access.is_unrestricted:
             # A caller with rules must not learn which chunks others have uploaded.
             self.created = len(set(self._chunk_ids)) - len(before)
             self.exists = len(self._chunk_ids) - self.created

@@ -158,7 +158,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
             return json_response(told)
         since, reader_filter = told.since, told.reader_filter
     root = call.node.repository.head.root.hex()
-    if since == root and reader_filter.rules.is_everything:
+    if since == root and reader_filter.rules.is_unrestricted:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
         return json_response(
             msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
@@ -329,7 +329,7 @@ def _parse_position(
     repository: Repository, since: str, positions: FeedPositions
 ) -> FeedPosition | None:
     """Return the position in a token, or None if the token is no longer valid."""
-    if not positions.access.is_everything:
+    if not positions.access.is_unrestricted:
         return positions.decrypt_position(since)
     token = parse_hex(since)
     if token is not None:
@@ -342,7 +342,7 @@ def _parse_position(
 
 
 def _token(position: FeedPosition, head: Head, positions: FeedPositions) -> str:
-    if not positions.access.is_everything:
+    if not positions.access.is_unrestricted:
         return positions.encrypt_position(position)
     return head.root.hex() if position.exact else format_hex(position.cursor)
 
@@ -376,7 +376,7 @@ def _page(
                     break
                 cursor = step.cursor
                 page.add(step)
-            if positions.access.is_everything or is_done(cursor, head):
+            if positions.access.is_unrestricted or is_done(cursor, head):
                 break
     position = FeedPosition(cursor, exact=is_done(cursor, head))
     token = _token(position, head, positions)

@@ -143,7 +143,7 @@ def require(access: Access, path: TreePath, *ops: Op) -> None:
     The status is 403 if the path is visible to the client, and otherwise 404, as if it were
     missing.
     """
-    if not access.is_everything and not any(access.may(path, op) for op in ops):
+    if not access.is_unrestricted and not any(access.may(path, op) for op in ops):
         if access.may_know(path) or access.may_enter(parent(path)):
             raise DeniedError(f"this key may not change {path}")
         raise not_found_error(path)

@@ -376,7 +376,7 @@ def is_selected(path: TreePath, glob: Glob | None) -> bool:
 
 def is_listed(view: View, row: Child, access: Access) -> bool:
     """Whether a caller with this access may see an entry in the listing of its folder."""
-    if access.is_everything:
+    if access.is_unrestricted:
         return True
     if not permissions.is_listed(access, row.path, row.kind):
         return False
@@ -386,7 +386,7 @@ def is_listed(view: View, row: Child, access: Access) -> bool:
 def listing_item(node: Node, row: Child, access: Access) -> Item:
     """Return the listing item for an entry."""
     version = row.version
-    flags = UNSET if access.is_everything else permissions.listed_flags(access, row.path, row.kind)
+    flags = UNSET if access.is_unrestricted else permissions.listed_flags(access, row.path, row.kind)
     if version is None or row.entry is None:
         return _implicit_folder_item(row.path, flags)
     is_file = version.kind == Kind.FILE

@@ -118,7 +118,7 @@ def search_locally(
     return SearchReply(
         items=items,
         next=None if cursor is None else positions.encrypt_value(_cursor_purpose(node), cursor),
-        indexed=index.indexed if request.access.is_everything else float(index.was_whole),
+        indexed=index.indexed if request.access.is_unrestricted else float(index.was_whole),
     )
 
 
@@ -135,7 +135,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
         with node.repository.view() as view:
             if is_in_store(view, path):
                 return False
-    if access.is_everything:
+    if access.is_unrestricted:
         return True
     if access.may(path, Op.READ) and access.may(path, Op.LIST):
         return True

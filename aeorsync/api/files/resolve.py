@@ -81,7 +81,7 @@ def _entry_at(
 
 
 def _may_read(view: View, found: ResolvedEntry, access: Access) -> bool:
-    if access.is_everything:
+    if access.is_unrestricted:
         return True
     if found.kind != Kind.DIRECTORY:
         return access.may(found.path, Op.READ)

@@ -226,7 +226,7 @@ async def _search_all_nodes(
 
 def _describe_unresponsive(peer: PeerState, reason: str, access: rules.Access) -> Unanswered:
     """Describe a node that did not respond. A key with rules sees only its id."""
-    if access.is_everything:
+    if access.is_unrestricted:
         return Unanswered(peer.node_id, peer.name or peer.label, reason)
     return Unanswered(peer.node_id, None, "it did not respond")
 

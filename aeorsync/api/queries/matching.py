@@ -160,7 +160,7 @@ class FileQuery:
         return self.media_type.matches(version.media_type.partition(";")[0].strip().lower())
 
     def _is_visible(self, row: Child) -> bool:
-        if self.access.is_everything:
+        if self.access.is_unrestricted:
             return True
         return is_listed(self.access, row.path, row.kind) and (
             row.kind == Kind.DIRECTORY or self.access.may(row.path, Op.READ)

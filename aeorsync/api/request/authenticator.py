@@ -213,7 +213,7 @@ class Authenticator:
         )
         if record.user_id != claims.subject or await self._is_logged_out(key_id, claims.chain):
             raise UnauthorizedError("Invalid or expired token")
-        is_peer = claims.is_peer and caller.access.is_everything
+        is_peer = claims.is_peer and caller.access.is_unrestricted
         return replace(caller, is_peer=True) if is_peer else caller
 
     async def _authenticate_api_key(self, scope: Scope, text: str) -> Caller:

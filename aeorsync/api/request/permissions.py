@@ -41,7 +41,7 @@ def require(call: Call, path: TreePath, op: Op, text: str | None = None) -> None
 def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None = None) -> None:
     """Reject a caller that may perform none of the operations on a path; see `require`."""
     access = call.caller.access
-    if access.is_everything or any(access.may(path, op) for op in ops):
+    if access.is_unrestricted or any(access.may(path, op) for op in ops):
         return
     raise not_found_error(path) if text is None else NotFoundError(text)
 
@@ -87,14 +87,14 @@ def feed_positions_for(call: Call) -> FeedPositions:
 def read_predicate(call: Call) -> Callable[[TreePath], bool]:
     """Return a predicate for whether the caller may read a path."""
     access = call.caller.access
-    if access.is_everything:
+    if access.is_unrestricted:
         return lambda _: True
     return lambda path: access.may(path, Op.READ)
 
 
 def is_listed(access: Access, path: TreePath, kind: Kind) -> bool:
     """Whether a listing shows an entry to a caller with this access."""
-    if access.is_everything:
+    if access.is_unrestricted:
         return True
     return access.may_enter(path) if kind == Kind.DIRECTORY else access.may(path, Op.LIST)
 
@@ -105,7 +105,7 @@ def has_visible_entry(access: Access, view: View, folder: TreePath) -> bool:
     An implicit folder exists for the caller only if it contains such an entry.
     """
     walk = view.walk(folder)
-    if access.is_everything:
+    if access.is_unrestricted:
         return next(walk, None) is not None
     for key, _ in walk:
         raise_if_cancelled()

@@ -61,7 +61,7 @@ class FeedPositions:
 
     def mask_root(self, root: str) -> str:
         """Return a root hash in hex, keyed if the caller may only compare it for equality."""
-        if self.access.is_everything:
+        if self.access.is_unrestricted:
             return root
         keyed = blake3(b"root\0" + self.access.digest, key=blake3(self._key()).digest())
         return keyed.update(root.encode()).hexdigest()
@@ -81,7 +81,7 @@ class FeedPositions:
 
         ``epoch`` is the epoch of the database that assigned ``head.seq``.
         """
-        if self.access.is_everything:
+        if self.access.is_unrestricted:
             return head.root.hex()
         return self.encrypt_position(FeedPosition(Cursor(epoch, head.seq), exact=True))
 

@@ -111,7 +111,7 @@ def find_root(
     None.
     """
     root = bytes.fromhex(text) if len(text) == _HASH_DIGITS else b""
-    if positions is not None and not positions.access.is_everything:
+    if positions is not None and not positions.access.is_unrestricted:
         root = _unmask_root(node, text.lower(), positions)
     view = node.repository.view()
     if root == view.head.root:

@@ -59,7 +59,7 @@ class ChunkAccess:
 
     async def filter_readable(self, access: Access, ids: Collection[bytes]) -> set[bytes]:
         """Return the given chunks that a caller with this access may read."""
-        if access.is_everything:
+        if access.is_unrestricted:
             return set(ids) - await self.system_only_chunks()
         async with self._lock_readable_chunks(access) as readable:
             return await bridge.run(readable.find, ids)
@@ -80,13 +80,13 @@ class ChunkAccess:
         Returns the chunks that the same caller is known to have uploaded before.
         """
         recorded = set(ids)
-        if access.is_everything:
+        if access.is_unrestricted:
             recorded &= await self.system_only_chunks()
         return await bridge.run(self._uploaded.note, owner, recorded) if recorded else recorded
 
     async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
-        if ids and not access.is_everything:
+        if ids and not access.is_unrestricted:
             await bridge.run(self._cache_for(access).readable.tell, ids)
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:

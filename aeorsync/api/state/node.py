@@ -74,7 +74,7 @@ class Caller:
     @property
     def is_root(self) -> bool:
         """Whether the caller is root; a key with rules never is."""
-        return self.user == ROOT and self.access.is_everything
+        return self.user == ROOT and self.access.is_unrestricted
 
 
 class ClusterJoiner(Protocol):

@@ -282,7 +282,7 @@ class Access:
         return cls((Rules(tuple(_Rule.parse(*pair) for pair in pairs), covers_stores=False),))
 
     @property
-    def is_everything(self) -> bool:
+    def is_unrestricted(self) -> bool:
         """Whether no rule restricts the caller."""
         return not self.layers and not self.is_nobody
 

@@ -22,14 +22,14 @@ from aeorsync.storage.commit.path_state import is_leaf, kind_of
 
 def require_put(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may write to a path."""
-    if not access.is_everything:
+    if not access.is_unrestricted:
         op = Op.CREATE if draft.live(path) is None else Op.UPDATE
         _require_permission(draft, path, access, op)
 
 
 def require_new(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may create a path."""
-    if not access.is_everything:
+    if not access.is_unrestricted:
         _require_permission(draft, path, access, Op.CREATE)
 
 
@@ -55,7 +55,7 @@ def is_taken(draft: Draft, path: TreePath, access: Access, kind: int) -> bool:
 
 def has_visible_entries(draft: Draft, path: TreePath, access: Access) -> bool:
     """Whether any entry below a path is visible to the client."""
-    if access.is_everything:
+    if access.is_unrestricted:
         return draft.has_inside(to_key(path))
     return any(access.may_know(from_key(key)) for key in draft.inside(path))
 

@@ -191,7 +191,7 @@ class ChangeReader:
 
     def _readable(self, directory: TreePath, access: Access) -> Iterator[tuple[bytes, bytes]]:
         rows = self._view.all_entries(directory)
-        if access.is_everything:
+        if access.is_unrestricted:
             return rows
         return (row for row in rows if access.may(from_key(row[0]), Op.READ))
 

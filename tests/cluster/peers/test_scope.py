@@ -54,7 +54,7 @@ def test_scope_filter_and_access_rules_agree() -> None:
     for path in ("/public/x", "/public/x.tmp", "/a", "/a/b", "/b", "/", "/public"):
         assert given.access.may(path, Op.READ) is given.filter.passes(path)
     assert PeerScope(excludes=("/a",)).access.may("/b", Op.READ)
-    assert ALL.access.is_everything
+    assert ALL.access.is_unrestricted
     assert (
         len({ALL.mark, given.mark, PeerScope(PUBLIC).mark, PeerScope(excludes=PUBLIC).mark}) == 4
     )

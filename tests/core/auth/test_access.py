@@ -22,7 +22,7 @@ def test_the_first_rule_that_matches_decides() -> None:
 
 
 def test_empty_rule_list_does_not_restrict_and_nobody_is_denied_everything() -> None:
-    assert Access.from_rule_lists([[]]).is_everything
+    assert Access.from_rule_lists([[]]).is_unrestricted
     assert EVERYTHING.may("/x", Op.DELETE)
     assert not NOTHING.may("/x", Op.READ)
     assert not NOTHING.may_enter("/")

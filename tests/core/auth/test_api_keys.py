@@ -124,7 +124,7 @@ def test_user_bounds_grant_nothing() -> None:
 
 def test_without_any_rule_root_may_do_everything_and_others_nothing() -> None:
     other = replace(RECORD, user_id=ID)
-    assert api_keys.access_of(RECORD).is_everything
+    assert api_keys.access_of(RECORD).is_unrestricted
     assert api_keys.access_of(other).is_nobody
 
 
