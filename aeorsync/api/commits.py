@@ -126,7 +126,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         # The writer thread checks each path again and blocks other writes, so cache the results.
         caller = replace(caller, access=caller.access.with_cache())
         checking = partial(build_change_batch, node, caller, request, chunks, denied)
-        changes = await (call.run_queued if caller.access.is_slow else bridge.run)(checking)
+        changes = await (call.run_queued if caller.access.is_slow_to_check else bridge.run)(checking)
         stated = await bridge.run(_validate_origins, node, request) if request.origins else []
         step = _CommitOperation(
             node, permissions.feed_positions_for(call), request, changes, stated

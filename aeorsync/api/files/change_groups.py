@@ -115,7 +115,7 @@ def _count_first_group(call: Call, extents: list[ChangeExtent]) -> int:
 
 
 def _group_entry_limit(call: Call) -> int:
-    return MIN_INLINE_ROWS if call.caller.access.is_slow else MAX_GROUP_ENTRIES
+    return MIN_INLINE_ROWS if call.caller.access.is_slow_to_check else MAX_GROUP_ENTRIES
 
 
 def _count_entries(view: View, path: TreePath, maximum: int) -> int:

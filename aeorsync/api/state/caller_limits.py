@@ -213,7 +213,7 @@ class WalkLimit:
             self._short_walks += one
             is_crowded = self._short_walks[owner] > MAX_CONCURRENT_WALKS
         try:
-            yield min(rows, MIN_INLINE_ROWS) if is_crowded or access.is_slow else rows
+            yield min(rows, MIN_INLINE_ROWS) if is_crowded or access.is_slow_to_check else rows
         finally:
             with self._short_lock:
                 self._short_walks -= one

@@ -287,7 +287,7 @@ class Access:
         return not self.layers and not self.is_nobody
 
     @property
-    def is_slow(self) -> bool:
+    def is_slow_to_check(self) -> bool:
         """Whether the rules are expensive enough to make even a short listing slow."""
         return sum(rule.weight for rules in self.layers for rule in rules.rules) > _SLOW
 
