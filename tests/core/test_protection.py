@@ -34,7 +34,7 @@ def test_a_denial_matches_every_unicode_form(stated: str, stored: str) -> None:
 def test_a_grant_opens_every_unicode_form(stated: str, stored: str) -> None:
     access = Access.from_rule_lists([[(f"{stated}/**", READ)]])
     assert access.may(f"{stored}/a", Op.READ)
-    assert access.may_enter(stored.rpartition("/")[0])
+    assert access.may_list(stored.rpartition("/")[0])
     assert stored in access.bounds(Op.READ)
     assert not access.may(f"{stored.upper()}/a", Op.READ)
 
@@ -83,7 +83,7 @@ def test_a_peer_may_read_exactly_what_the_filter_of_its_link_sends_it(path: str)
     excluded = ["/diary", "/diary/**"]
     access = Access.read_only([], excluded).with_cache()
     assert access.may(path, Op.READ) == Filter.parse(None, excluded).passes(path)
-    assert access.may_enter(path) == access.may(path, Op.READ)
+    assert access.may_list(path) == access.may(path, Op.READ)
 
 
 def test_a_key_does_not_share_the_readable_chunks_of_a_peer_with_the_same_globs() -> None:

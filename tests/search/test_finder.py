@@ -124,7 +124,7 @@ def test_paths_hidden_by_rules_are_not_examined(kept: Kept, glob: str, found: li
     def allows(key: bytes, found_in: FoundIn) -> bool:
         seen.add((key, found_in))
         path = from_key(key)
-        return access.may(path, Op.READ) or (found_in == "name" and access.may_enter(path))
+        return access.may(path, Op.READ) or (found_in == "name" and access.may_list(path))
 
     assert kept.find("file", rules=rules, allows=allows) == found
     assert not any(key.startswith(b"hidden") and found_in == "name" for key, found_in in seen)

@@ -184,10 +184,10 @@ def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: 
             is_folder = has_visible_entry(access, view, path)
         is_private = is_private_part(view, path, None if visible is None else visible.winner)
     if hand_in:
-        is_known = access.may_enter(path) or access.may(path, Op.CREATE)
+        is_known = access.may_list(path) or access.may(path, Op.CREATE)
         if not (is_folder and is_known and access.may_near(path, Op.CREATE)):
             raise not_found_error(path)
-    elif not (access.may_enter(path) if is_folder else visible and access.may(path, Op.READ)):
+    elif not (access.may_list(path) if is_folder else visible and access.may(path, Op.READ)):
         raise not_found_error(path)
     if visible is not None and visible.winner.kind == Kind.SYMLINK:
         raise BadRequestError(f"{path} is a symlink; share what it leads to")
@@ -218,7 +218,7 @@ def new_link_reply(base: str, seal: bytes, record: KeyRecord, link: PublicLink) 
 def is_link_path_hidden(record: KeyRecord, access: Access) -> bool:
     """Whether a key is a link to a path hidden from the caller, for example after a move."""
     link = record.public_link
-    if link is None or access.may_know(link.path) or access.may_enter(link.path):
+    if link is None or access.may_know(link.path) or access.may_list(link.path):
         return False
     return not (link.hand_in and access.may(link.path, Op.CREATE))
 

@@ -391,7 +391,7 @@ def _page(
 
 def _policies_digest(node: Node, reader_filter: ReaderFilter) -> str:
     """Return a digest of the conflict policies of the folders visible to the reader."""
-    return node.repository.policies.table.conflict_fingerprint(reader_filter.rules.may_enter)
+    return node.repository.policies.table.conflict_fingerprint(reader_filter.rules.may_list)
 
 
 # One page of JSON

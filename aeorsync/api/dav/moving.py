@@ -170,7 +170,7 @@ class _Transfer:
             if is_move:
                 refuse_symlink_above(view, parse_dav_path(call.raw_path), access)
                 gate.require(path, Op.UPDATE, is_deep=True)
-            elif not (access.may(path, Op.READ) or access.may_enter(path)):
+            elif not (access.may(path, Op.READ) or access.may_list(path)):
                 raise not_found_error(path)
             if home != gate.path and is_inside(home, to):
                 raise DeniedError(f"{gate.path} is a symlink, and cannot replace what it leads to")

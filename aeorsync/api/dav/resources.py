@@ -127,7 +127,7 @@ def _existing_form(view: View, path: TreePath, access: Access) -> TreePath:
     name = paths.name(path)
     for form in _FORMS:
         other = join(parent(path), unicodedata.normalize(form, name))
-        may_know = access.may_know(other) or access.may_enter(other)
+        may_know = access.may_know(other) or access.may_list(other)
         if other != path and may_know and _is_there(view, other):
             return other
     return path
@@ -144,7 +144,7 @@ def require(access: Access, path: TreePath, *ops: Op) -> None:
     missing.
     """
     if not access.is_unrestricted and not any(access.may(path, op) for op in ops):
-        if access.may_know(path) or access.may_enter(parent(path)):
+        if access.may_know(path) or access.may_list(parent(path)):
             raise DeniedError(f"this key may not change {path}")
         raise not_found_error(path)
 
@@ -192,7 +192,7 @@ def validators(version: Version) -> Validators:
 def at(view: View, path: TreePath, access: Access) -> Resource | None:
     """Return the resource at a path, or None if it is missing or hidden from the client."""
     if path == ROOT:
-        return Resource(ROOT, ROOT, None, is_folder=True) if access.may_enter(ROOT) else None
+        return Resource(ROOT, ROOT, None, is_folder=True) if access.may_list(ROOT) else None
     entry = view.live_entry(path)
     if entry is not None:
         row = Child(path, entry, visible_versions(entry))
@@ -235,7 +235,7 @@ def inside(
 def _is_entered(view: View, path: TreePath, access: Access) -> bool:
     return (
         view.has_inside(to_key(path))
-        and access.may_enter(path)
+        and access.may_list(path)
         and not path.startswith(HIDDEN_PREFIX)
     )
 

@@ -139,7 +139,7 @@ def may_find(node: Node, access: Access, key: bytes, found_in: FoundIn) -> bool:
         return True
     if access.may(path, Op.READ) and access.may(path, Op.LIST):
         return True
-    if found_in == "content" or not access.may_enter(path):
+    if found_in == "content" or not access.may_list(path):
         return False
     with node.repository.view() as view:
         visible = view.sight(path)

@@ -232,7 +232,7 @@ def _purge_states(
             affected = [
                 at
                 for at in sorted(members)
-                if all(scope.access.may_enter(one.path) for scope in filtered.get(at, ()))
+                if all(scope.access.may_list(one.path) for scope in filtered.get(at, ()))
             ]
             first, last = (merkle.rank(view.head.root, read, end) for end in (key, key + b"\x01"))
             items.append(

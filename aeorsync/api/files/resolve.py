@@ -85,7 +85,7 @@ def _may_read(view: View, found: ResolvedEntry, access: Access) -> bool:
         return True
     if found.kind != Kind.DIRECTORY:
         return access.may(found.path, Op.READ)
-    if not access.may_enter(found.path):
+    if not access.may_list(found.path):
         return False
     # An implicit folder exists only for callers that may know of an entry in it.
     return (

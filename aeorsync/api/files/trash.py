@@ -297,7 +297,7 @@ def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[lis
         if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
         refuse_restore(view, path)
-        return deleted_with(view, path), visible is not None and access.may_enter(path)
+        return deleted_with(view, path), visible is not None and access.may_list(path)
 
 
 def _path_exists_error(path: TreePath) -> ConflictError:

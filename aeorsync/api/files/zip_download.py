@@ -155,7 +155,7 @@ class _Plan:
 
     def _shows(self, path: TreePath, *, is_folder: bool) -> bool:
         access = self.caller.access
-        return access.may_enter(path) if is_folder else access.may(path, Op.READ)
+        return access.may_list(path) if is_folder else access.may(path, Op.READ)
 
     def _take_entry(self, name: str, path: TreePath, data: bytes | None, version: Version) -> None:
         if version.kind != Kind.SYMLINK:

@@ -57,7 +57,7 @@ def reject_peer(call: Call, cannot: str) -> None:
 
 def require_folder_access(call: Call, folder: TreePath) -> None:
     """Reject a caller that may not list a folder."""
-    if not call.caller.access.may_enter(folder):
+    if not call.caller.access.may_list(folder):
         raise not_found_error(folder)
 
 
@@ -96,7 +96,7 @@ def is_listed(access: Access, path: TreePath, kind: Kind) -> bool:
     """Whether a listing shows an entry to a caller with this access."""
     if access.is_unrestricted:
         return True
-    return access.may_enter(path) if kind == Kind.DIRECTORY else access.may(path, Op.LIST)
+    return access.may_list(path) if kind == Kind.DIRECTORY else access.may(path, Op.LIST)
 
 
 def has_visible_entry(access: Access, view: View, folder: TreePath) -> bool:
@@ -120,7 +120,7 @@ def listed_flags(access: Access, path: TreePath, kind: Kind) -> str:
     A folder that leads to a permitted path can be read and listed, regardless of its own flags.
     """
     flags = access.flags(path)
-    if kind != Kind.DIRECTORY or Op.LIST.value in flags or not access.may_enter(path):
+    if kind != Kind.DIRECTORY or Op.LIST.value in flags or not access.may_list(path):
         return flags
     return "".join(
         op.value if op.value in _ANCESTOR_FLAGS else flag

@@ -193,7 +193,7 @@ async def restore_at(
     # Version timestamps can be ahead of this clock while a peer's clock is ahead.
     if when_ms >= max(node.wall.now_ms(), hlc.wall_ms(node.repository.head.stamp)):
         raise BadRequestError("at must be a moment in the past, in ms; nothing was changed")
-    if not access.may_enter(path):
+    if not access.may_list(path):
         permissions.require(call, path, Op.READ)
 
     def look() -> tuple[list[Snapshot], list[PathDifference], list[TreePath]]:

@@ -127,7 +127,7 @@ class Voters(msgspec.Struct, frozen=True):
         folders = {
             node
             for node in absent
-            if all(scope.access.may_enter(path) for scope in self.filtered[node])
+            if all(scope.access.may_list(path) for scope in self.filtered[node])
         }
         return QuorumExclusions(absent - folders, frozenset(folders))
 

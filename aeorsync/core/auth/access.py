@@ -317,7 +317,7 @@ class Access:
             any(ops & rule.flags for rule in rules.rules) for rules in self.layers
         )
 
-    def may_enter(self, path: str) -> bool:
+    def may_list(self, path: str) -> bool:
         """Whether the folder ``path`` can be listed; only its allowed children are shown."""
         return not self.is_nobody and all(rules.may_list(path) for rules in self.layers)
 

@@ -180,7 +180,7 @@ def _refuse_not_arrived(batch: Batch, entry: Entry | None, change: Delete) -> No
 def _make_folder(draft: Draft, batch: Batch, change: Folder) -> Done:
     path = change.path
     with error_path(path):
-        if draft.live(path) is None or not batch.access.may_enter(path):
+        if draft.live(path) is None or not batch.access.may_list(path):
             require_new(draft, path, batch.access)
         is_new = make_folder(draft, path, change.mtime, change.closed)
         visible = draft.live(path)

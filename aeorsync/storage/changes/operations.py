@@ -395,7 +395,7 @@ def _read_copy_source(
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
     inside = permitted_paths(draft.inside(path), access, Op.READ)
-    may = access.may(path, Op.READ) or (not is_leaf(visible) and access.may_enter(path))
+    may = access.may(path, Op.READ) or (not is_leaf(visible) and access.may_list(path))
     if not may or (visible is None and not inside):
         raise not_found_error(path)
     return visible, inside

@@ -81,5 +81,5 @@ def require_move(draft: Draft, source: TreePath, target: TreePath, access: Acces
 def require_copy(draft: Draft, source: TreePath, target: TreePath, access: Access) -> None:
     """Check that the client may write to the target. An existing folder is merged into."""
     kinds = {kind_of(draft.live(source)), kind_of(draft.live(target))}
-    if kinds != {Kind.DIRECTORY} or not access.may_enter(target):
+    if kinds != {Kind.DIRECTORY} or not access.may_list(target):
         require_put(draft, target, access)

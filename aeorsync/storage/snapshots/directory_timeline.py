@@ -88,7 +88,7 @@ def _complete_groups(groups: list[Group], horizon: int) -> list[Group]:
 
 def _is_directory(view: View, path: TreePath, access: Access) -> bool:
     """Whether a path is or was a directory that is visible to the API key."""
-    may_read_inside = access.may_enter(path) and access.may_inside(path, Op.READ)
+    may_read_inside = access.may_list(path) and access.may_inside(path, Op.READ)
     if not (may_read_inside or access.may(path, Op.READ)):
         return False
     if path == ROOT:

@@ -46,7 +46,7 @@ def test_a_folder_rule_covers_the_folder_and_its_contents() -> None:
     may = access(read=["docs"])
     assert [may.flags(path) for path in ("/docs", "/docs/a", "/docs/a/b")] == ["-r--l---"] * 3
     assert [may.flags(path) for path in ("/", "/docsx", "/x")] == ["--------"] * 3
-    assert may.may_enter("/")
+    assert may.may_list("/")
     assert access(write=["/docs/"]).flags("/docs/a") == "crudl---"
     assert access(read=["/"]).flags("/a/b") == "-r--l---"
 

@@ -25,28 +25,28 @@ def test_empty_rule_list_does_not_restrict_and_nobody_is_denied_everything() -> 
     assert Access.from_rule_lists([[]]).is_unrestricted
     assert EVERYTHING.may("/x", Op.DELETE)
     assert not NOTHING.may("/x", Op.READ)
-    assert not NOTHING.may_enter("/")
+    assert not NOTHING.may_list("/")
 
 
 @pytest.mark.parametrize(
     ("path", "open_"), [("/", True), ("/assets", True), ("/assets/x", True), ("/other", False)]
 )
 def test_ancestors_of_allowed_paths_can_be_listed(path: str, *, open_: bool) -> None:
-    assert access(*ASSETS).may_enter(path) is open_
+    assert access(*ASSETS).may_list(path) is open_
 
 
 def test_ancestors_with_escaped_names_can_be_entered() -> None:
     mine = access(*rules_inside(["Photos [2020]", "June!", "best"], "-r--l---"))
     ways = ("/Photos [2020]", "/Photos [2020]/June!", "/Photos [2020]/July", "/Photos 2")
-    assert list(map(mine.may_enter, ways)) == [True, True, False, False]
+    assert list(map(mine.may_list, ways)) == [True, True, False, False]
 
 
 def test_earlier_deny_rule_prevents_entering_an_ancestor() -> None:
     hidden = access(("/a", "--------"), ("/a/b/**", "-r--l---"))
     shown = access(("/a/b/**", "-r--l---"), ("/a", "--------"))
 
-    assert not hidden.may_enter("/a")
-    assert shown.may_enter("/a")
+    assert not hidden.may_list("/a")
+    assert shown.may_list("/a")
     assert not shown.may("/a", Op.READ)
 
 
@@ -55,8 +55,8 @@ def test_all_layers_have_to_allow() -> None:
 
     assert both.flags("/a/b/c") == "-r--l---"
     assert not both.may("/a/c", Op.READ)
-    assert both.may_enter("/a")
-    assert not both.may_enter("/a/c")
+    assert both.may_list("/a")
+    assert not both.may_list("/a/c")
 
 
 def test_access_digest_changes_with_the_rules() -> None:

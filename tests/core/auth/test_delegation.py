@@ -31,7 +31,7 @@ def rules(draw: Random, least: int = 0) -> tuple[KeyRule, ...]:
 def opened(record: KeyRecord, granted: tuple[tuple[KeyRule, ...], ...] = ()) -> set[object]:
     """All that a key may do, in a small world."""
     access = access_of(record, granted)
-    entered = {(path, "enter") for path in PATHS if access.may_enter(path)}
+    entered = {(path, "enter") for path in PATHS if access.may_list(path)}
     return {(path, op) for path in PATHS for op in Op if access.may(path, op)} | entered
 
 

@@ -545,7 +545,7 @@ def rules(data: bytes) -> object:
     found = access.Access.from_rule_lists([[(rule.glob, rule.permitted) for rule in read]])
     for path in ("/", "/a", "/a/b", "/a/" + "b" * 100):
         found.may(path, access.Op.READ)
-        found.may_enter(path)
+        found.may_list(path)
     return [{"glob": rule.glob, "permitted": rule.permitted} for rule in read]
 
 
