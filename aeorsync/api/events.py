@@ -127,7 +127,7 @@ class _EventFilter:
             "" if event.head is None else self.positions.position_at_head(event.head, event.epoch)
         )
         data = event.encode_filtered(
-            self.accepts_path, self.positions.access.may_know, event_id, root
+            self.accepts_path, self.positions.access.may_know_exists, event_id, root
         )
         return None if data is None else format_event(event.kind, data, event_id)
 
@@ -217,7 +217,7 @@ def _require_folder(call: Call, folder: TreePath) -> None:
     """Reject a glob pattern given as the folder, since it would never match. Blocking."""
     with call.node.repository.view() as view:
         exists = view.live_data(to_key(folder)) is not None or view.has_inside(to_key(folder))
-    if not (exists and call.caller.access.may_know(folder)):
+    if not (exists and call.caller.access.may_know_exists(folder)):
         raise BadRequestError(
             f"path_prefix is a folder, not a pattern like {folder[:80]!r}; POST /query takes one"
         )

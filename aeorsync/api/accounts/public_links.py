@@ -218,7 +218,7 @@ def new_link_reply(base: str, seal: bytes, record: KeyRecord, link: PublicLink) 
 def is_link_path_hidden(record: KeyRecord, access: Access) -> bool:
     """Whether a key is a link to a path hidden from the caller, for example after a move."""
     link = record.public_link
-    if link is None or access.may_know(link.path) or access.may_list(link.path):
+    if link is None or access.may_know_exists(link.path) or access.may_list(link.path):
         return False
     return not (link.hand_in and access.may(link.path, Op.CREATE))
 

@@ -128,7 +128,7 @@ def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> Non
     if visible is None:
         if b"if-match" in headers:
             raise PreconditionError("nothing is there; nothing was changed")
-    elif not call.caller.access.may_know(path):
+    elif not call.caller.access.may_know_exists(path):
         if any(one.name.lower().encode() in headers for one in CONDITIONS):
             raise PreconditionError("this key may not inspect this path; nothing was changed")
     elif resources.validators(visible.winner).check_conditions(headers) is not None:
@@ -334,6 +334,6 @@ def run_or_deny(
         raise DeniedError(error.message) from error
     except NotFoundError as error:
         is_there = draft.live(path) is not None or draft.has_inside(to_key(path))
-        if is_there and call.caller.access.may_know(path):
+        if is_there and call.caller.access.may_know_exists(path):
             raise DeniedError(error.message) from error
         raise

@@ -83,17 +83,17 @@ def with_copies(
 ) -> list[Resource]:
     """Return a resource of a listing, followed by the conflict copies that the key may know of."""
     copies = copies_of(repository, view, resource.path) if resource.has_conflict else []
-    return [resource, *(one.resource for one in copies if access.may_know(one.path))]
+    return [resource, *(one.resource for one in copies if access.may_know_exists(one.path))]
 
 
 def find_copy(
     repository: Repository, tree: View | Draft, path: TreePath, access: Access
 ) -> ConflictCopy | None:
     """Return the conflict copy that a path names; None if there is none that the key may know."""
-    if path == paths.ROOT or not looks_like_copy(paths.name(path)) or not access.may_know(path):
+    if path == paths.ROOT or not looks_like_copy(paths.name(path)) or not access.may_know_exists(path):
         return None
     view = tree.view if isinstance(tree, Draft) else tree
-    originals = filter(access.may_know, _possible_originals(view, path))
+    originals = filter(access.may_know_exists, _possible_originals(view, path))
     copies = (copy for one in originals for copy in copies_of(repository, tree, one))
     return next((copy for copy in copies if copy.path == path), None)
 

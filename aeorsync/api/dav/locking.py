@@ -182,7 +182,7 @@ def _unlock(call: Call) -> None:
         path = gate.home(gate.path)
     lock = gate.locks.find(found[1], path)
     may_end = call.caller.is_root or (lock is not None and lock.holder == call.caller.owner)
-    if lock is None or not (may_end or call.caller.access.may_know(path)):
+    if lock is None or not (may_end or call.caller.access.may_know_exists(path)):
         raise ConflictError("there is no such lock here")
     if not may_end:
         raise DeniedError("this is the lock of another key; only that key or root can end it")

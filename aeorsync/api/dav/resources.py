@@ -127,7 +127,7 @@ def _existing_form(view: View, path: TreePath, access: Access) -> TreePath:
     name = paths.name(path)
     for form in _FORMS:
         other = join(parent(path), unicodedata.normalize(form, name))
-        may_know = access.may_know(other) or access.may_list(other)
+        may_know = access.may_know_exists(other) or access.may_list(other)
         if other != path and may_know and _is_there(view, other):
             return other
     return path
@@ -144,7 +144,7 @@ def require(access: Access, path: TreePath, *ops: Op) -> None:
     missing.
     """
     if not access.is_unrestricted and not any(access.may(path, op) for op in ops):
-        if access.may_know(path) or access.may_list(parent(path)):
+        if access.may_know_exists(path) or access.may_list(parent(path)):
             raise DeniedError(f"this key may not change {path}")
         raise not_found_error(path)
 
@@ -200,7 +200,7 @@ def at(view: View, path: TreePath, access: Access) -> Resource | None:
         row = Child(path)
     else:
         return None
-    return _visible_resource(view, row, access, may_see=access.may_know(path))
+    return _visible_resource(view, row, access, may_see=access.may_know_exists(path))
 
 
 def inside(

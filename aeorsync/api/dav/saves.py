@@ -280,7 +280,7 @@ class Client:
         visible = live_versions(entry)
         if entry is None or visible is None or visible.winner.kind != Kind.FILE:
             return None
-        if read is None or not self._call.caller.access.may_know(path):
+        if read is None or not self._call.caller.access.may_know_exists(path):
             return Source(path, read)
         base = self.base(path, names_etag=names_etag)
         if base is None:

@@ -330,7 +330,7 @@ def _restore_all(
         if one[0] in skipped:
             continue
         is_restored = _restore_entry(draft, one, access)
-        if is_restored or access.may_know(one[0]):
+        if is_restored or access.may_know_exists(one[0]):
             (done if is_restored else taken).append(one[0])
     if taken and not done:
         raise _path_exists_error(TreePath(taken[0]))

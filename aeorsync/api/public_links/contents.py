@@ -232,7 +232,7 @@ class _FolderTotals:
             if version is None or version.kind != Kind.FILE:
                 continue
             path = paths.from_key(key)
-            if access.may_know(path) and not _is_hidden(view, visit, path, version):
+            if access.may_know_exists(path) and not _is_hidden(view, visit, path, version):
                 figures.files[top.decode()] += 1
                 figures.sizes[top.decode()] += version.content.size
         return figures if next(walk, None) is None else replace(figures, is_whole=False)

@@ -109,7 +109,7 @@ def has_visible_entry(access: Access, view: View, folder: TreePath) -> bool:
         return next(walk, None) is not None
     for key, _ in walk:
         raise_if_cancelled()
-        if access.may_know(from_key(key)):
+        if access.may_know_exists(from_key(key)):
             return True
     return False
 

@@ -110,7 +110,7 @@ async def list_forks(call: Call) -> Json[ForksReply]:
     """List the forks, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)
     found = []
-    if call.caller.access.may_know(ROOT):
+    if call.caller.access.may_know_exists(ROOT):
         found = await bridge.run(_list, call.node, permissions.feed_positions_for(call))
     return list_response(call, ForksReply(found), lambda one: one.id)
 

@@ -187,7 +187,7 @@ def _step_sort_key(step: HistoryStep) -> str:
 
 def _snapshot_label(call: Call, snapshot: Snapshot) -> str:
     """Return the name of a snapshot, or its id for a caller that may not list snapshots."""
-    return snapshot.name if call.caller.access.may_know(ROOT) else snapshot.id
+    return snapshot.name if call.caller.access.may_know_exists(ROOT) else snapshot.id
 
 
 def _row(call: Call, head: str, step: HistoryStep) -> HistoryRow:

@@ -217,7 +217,7 @@ async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     """List snapshots, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)
     found = []
-    if call.caller.access.may_know(ROOT):
+    if call.caller.access.may_know_exists(ROOT):
         found = await bridge.run(_list, call.node, permissions.feed_positions_for(call))
     return list_response(call, SnapshotsReply(found), lambda one: one.id)
 

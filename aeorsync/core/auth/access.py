@@ -321,7 +321,7 @@ class Access:
         """Whether the folder ``path`` can be listed; only its allowed children are shown."""
         return not self.is_nobody and all(rules.may_list(path) for rules in self.layers)
 
-    def may_know(self, path: str) -> bool:
+    def may_know_exists(self, path: str) -> bool:
         """Whether the caller may learn that ``path`` exists."""
         return self.may(path, Op.READ) or self.may(path, Op.LIST)
 

@@ -37,7 +37,7 @@ def _require_permission(draft: Draft, path: TreePath, access: Access, op: Op) ->
     if not access.may(path, op):
         raise not_found_error(path)
     for folder in ancestors(path):
-        if is_leaf(draft.live(folder)) and not access.may_know(folder):
+        if is_leaf(draft.live(folder)) and not access.may_know_exists(folder):
             raise not_found_error(path)
 
 
@@ -57,7 +57,7 @@ def has_visible_entries(draft: Draft, path: TreePath, access: Access) -> bool:
     """Whether any entry below a path is visible to the client."""
     if access.is_unrestricted:
         return draft.has_inside(to_key(path))
-    return any(access.may_know(from_key(key)) for key in draft.inside(path))
+    return any(access.may_know_exists(from_key(key)) for key in draft.inside(path))
 
 
 def permitted_paths(keys: Iterable[bytes], access: Access, op: Op) -> list[TreePath]:
@@ -66,7 +66,7 @@ def permitted_paths(keys: Iterable[bytes], access: Access, op: Op) -> list[TreeP
     for path in map(from_key, keys):
         if access.may(path, op):
             chosen.append(path)
-        elif access.may_know(path):
+        elif access.may_know_exists(path):
             raise not_found_error(path)
     return chosen
 

@@ -246,5 +246,5 @@ def _delete_copies(draft: Draft, settlement: ResolvedConflict, access: Access) -
             continue
         if visible.winner.id == version_id and not visible.losers and access.may(path, Op.CREATE):
             delete_one(draft, path, None)
-        elif access.may_know(path):
+        elif access.may_know_exists(path):
             yield Copy(path, visible.winner)
