@@ -231,7 +231,7 @@ def hints(folder: bytes, access: Access) -> Iterator[str]:
     """
     if folder:
         yield f'"{in_token(folder)}"'
-    bounds = access.bounds(Op.READ)
+    bounds = access.allowed_roots(Op.READ)
     if ROOT not in bounds:
         within = [f'"{in_token(to_key(TreePath(path)))}"' for path in bounds]
         yield _join_with_or(

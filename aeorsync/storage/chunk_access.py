@@ -121,7 +121,7 @@ class ReadableChunks:
         database.execute("COMMIT")
 
     def _readable_items(self, view: View) -> Iterator[tuple[bytes, bytes]]:
-        for text in self._access.bounds(Op.READ):
+        for text in self._access.allowed_roots(Op.READ):
             path = TreePath(text)
             key = to_key(path)
             data = view.live_data(key) if key else None

@@ -35,7 +35,7 @@ def test_a_grant_opens_every_unicode_form(stated: str, stored: str) -> None:
     access = Access.from_rule_lists([[(f"{stated}/**", READ)]])
     assert access.may(f"{stored}/a", Op.READ)
     assert access.may_list(stored.rpartition("/")[0])
-    assert stored in access.bounds(Op.READ)
+    assert stored in access.allowed_roots(Op.READ)
     assert not access.may(f"{stored.upper()}/a", Op.READ)
 
 
@@ -46,8 +46,8 @@ def test_a_denial_that_matches_only_the_stored_bytes_still_applies() -> None:
 
 def test_the_number_of_searched_spellings_is_limited() -> None:
     access = Access.from_rule_lists([[("/\u00fc" * 100 + "/**", READ)]])
-    assert "/u\u0308" * 100 in access.bounds(Op.READ)
-    assert len(access.bounds(Op.READ)) <= 32
+    assert "/u\u0308" * 100 in access.allowed_roots(Op.READ)
+    assert len(access.allowed_roots(Op.READ)) <= 32
 
 
 @STATED

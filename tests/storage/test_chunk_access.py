@@ -65,15 +65,15 @@ def test_no_lookup_happens_without_read_access(node: Repository, clock: FakeCloc
 
 
 def test_bounds_cover_all_allowed_paths() -> None:
-    assert EVERYTHING.bounds(Op.READ) == ["/"]
-    assert NOTHING.bounds(Op.READ) == []
-    assert ACCESS.bounds(Op.READ) == ["/open", "/single"]
-    assert Access.from_rule_lists([[("/a/**", "-r------"), ("/a/b/*", "-r------")]]).bounds(Op.READ) == ["/a"]
-    assert Access.from_rule_lists([[("!/a/**", "-r------")]]).bounds(Op.READ) == ["/"]
-    assert Access.from_rule_lists([[("**/x", "-r------"), ("/a/**", "-r------")]]).bounds(Op.READ) == ["/"]
-    assert Access.from_rule_lists([[("/a/**", "c-------")]]).bounds(Op.READ) == []
+    assert EVERYTHING.allowed_roots(Op.READ) == ["/"]
+    assert NOTHING.allowed_roots(Op.READ) == []
+    assert ACCESS.allowed_roots(Op.READ) == ["/open", "/single"]
+    assert Access.from_rule_lists([[("/a/**", "-r------"), ("/a/b/*", "-r------")]]).allowed_roots(Op.READ) == ["/a"]
+    assert Access.from_rule_lists([[("!/a/**", "-r------")]]).allowed_roots(Op.READ) == ["/"]
+    assert Access.from_rule_lists([[("**/x", "-r------"), ("/a/**", "-r------")]]).allowed_roots(Op.READ) == ["/"]
+    assert Access.from_rule_lists([[("/a/**", "c-------")]]).allowed_roots(Op.READ) == []
     both = Access.from_rule_lists([[("**", "-r------")], [("/a/**", "-r------")]])
-    assert both.bounds(Op.READ) == ["/a"]
+    assert both.allowed_roots(Op.READ) == ["/a"]
 
 
 def test_uploaded_chunks_are_remembered_per_owner_for_a_day(

@@ -131,7 +131,7 @@ def _find_file(
 ) -> tuple[TreePath, Version] | None:
     wanted = identity.hex()
     with repository.view() as view:
-        for bound in access.bounds(Op.READ):
+        for bound in access.allowed_roots(Op.READ):
             for key, data in chain(_live_entry_at(view, bound), view.walk(TreePath(bound))):
                 path = from_key(key)
                 if not access.may(path, Op.READ):

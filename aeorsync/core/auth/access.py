@@ -325,7 +325,7 @@ class Access:
         """Whether the caller may learn that ``path`` exists."""
         return self.may(path, Op.READ) or self.may(path, Op.LIST)
 
-    def bounds(self, op: Op) -> list[str]:
+    def allowed_roots(self, op: Op) -> list[str]:
         """Folders that contain every path where ``op`` may be allowed; ``/`` when any path may."""
         if self.is_nobody:
             return []
@@ -338,7 +338,7 @@ class Access:
 
     def may_near(self, folder: TreePath, *ops: Op) -> bool:
         """Whether an operation may be allowed inside a folder or at one of its ancestors."""
-        bounds = (TreePath(one) for op in ops for one in self.bounds(op))
+        bounds = (TreePath(one) for op in ops for one in self.allowed_roots(op))
         return any(is_inside(folder, one) or is_inside(one, folder) for one in bounds)
 
     def may_inside(self, folder: TreePath, op: Op) -> bool:
