@@ -185,7 +185,7 @@ def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: 
         is_private = is_private_part(view, path, None if visible is None else visible.winner)
     if hand_in:
         is_known = access.may_list(path) or access.may(path, Op.CREATE)
-        if not (is_folder and is_known and access.may_near(path, Op.CREATE)):
+        if not (is_folder and is_known and access.may_inside_or_above(path, Op.CREATE)):
             raise not_found_error(path)
     elif not (access.may_list(path) if is_folder else visible and access.may(path, Op.READ)):
         raise not_found_error(path)

@@ -336,7 +336,7 @@ class Access:
                 found = targets
         return [path for path in sorted(found) if not any(_is_below(path, o) for o in found)]
 
-    def may_near(self, folder: TreePath, *ops: Op) -> bool:
+    def may_inside_or_above(self, folder: TreePath, *ops: Op) -> bool:
         """Whether an operation may be allowed inside a folder or at one of its ancestors."""
         bounds = (TreePath(one) for op in ops for one in self.allowed_roots(op))
         return any(is_inside(folder, one) or is_inside(one, folder) for one in bounds)
