@@ -44,7 +44,7 @@ async def verify_login_key(call: Call, text: str) -> KeyRecord:
     key = ApiKey.parse(text)
     record = await bridge.run(node.accounts.find, text)
     if record is None:
-        node.limits.logins.count_attempt(key.half, node.wall.monotonic())
+        node.limits.logins.count_attempt(key.id_prefix, node.wall.monotonic())
         node.count_failed_login(call.request.scope)
         raise api_keys.invalid_key_error()
     node.limits.logins.count_attempt(str(record.key_id), node.wall.monotonic())

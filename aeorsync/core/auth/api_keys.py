@@ -48,7 +48,7 @@ Digest = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 class ApiKey(msgspec.Struct, frozen=True):
     """An API key as presented by its holder."""
 
-    half: str  # first 16 hex digits of the key's UUID; two keys may share them
+    id_prefix: str  # first 16 hex digits of the key's UUID; two keys may share them
     text: str  # the complete key, which is secret
 
     @classmethod
@@ -59,10 +59,10 @@ class ApiKey(msgspec.Struct, frozen=True):
         """
         if not (form := _FORM.match(text)):
             raise invalid_key_error()
-        return cls(half=form[1], text=text)
+        return cls(id_prefix=form[1], text=text)
 
     def __repr__(self) -> str:
-        return f"ApiKey({PREFIX}{self.half}_…)"
+        return f"ApiKey({PREFIX}{self.id_prefix}_…)"
 
 
 def make_key_text(key_id: UUID, secret: bytes) -> str:

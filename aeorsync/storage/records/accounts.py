@@ -75,7 +75,7 @@ class Accounts:
         Raises `UnauthorizedError` if the text is not a well-formed key.
         """
         key = ApiKey.parse(text)
-        half = f"{key.half[:8]}-{key.half[8:12]}-{key.half[12:]}"
+        half = f"{key.id_prefix[:8]}-{key.id_prefix[8:12]}-{key.id_prefix[12:]}"
         for record in (*self._given, *(found for _, found in self._keys.all(half))):
             if record.matches_key(key):
                 return record

@@ -28,7 +28,7 @@ RECORD = KeyRecord(
 
 def test_key_has_the_wire_format_and_never_prints_its_secret() -> None:
     key = ApiKey.parse(api_keys.make_key_text(ID, SECRET))
-    assert (key.text, len(TEXT), key.half) == (TEXT, 88, ID.hex[:16])
+    assert (key.text, len(TEXT), key.id_prefix) == (TEXT, 88, ID.hex[:16])
     assert SECRET.hex()[:6] not in repr(key) + str(key) + RECORD.to_json().decode()
 
 
