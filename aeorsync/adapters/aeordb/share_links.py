@@ -177,7 +177,7 @@ def _links_to(node: Node, caller: Caller, path: TreePath | None) -> list[KeyReco
         record
         for record in visible_keys(node, caller).records
         if record.public_link is not None
-        and record.usable(now)
+        and record.is_usable(now)
         and path in {None, record.public_link.path}
     ]
 

@@ -298,11 +298,11 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
     known: Sequence[KeyRecord] = node.accounts.all()
     if terms.inviter_key_id is not None:
         inviter = node.accounts.by_id(terms.inviter_key_id)
-        if inviter is None or not inviter.usable(now):
+        if inviter is None or not inviter.is_usable(now):
             raise UnauthorizedError("the key that this code was made with has ended")
         if inviter.user_id != ROOT or inviter.is_limited:
             known = visible_keys(node, Caller(inviter.user_id, key_id=inviter.key_id)).records
-    return [one for one in known if one.usable(now)]
+    return [one for one in known if one.is_usable(now)]
 
 
 def _guest_key_record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:

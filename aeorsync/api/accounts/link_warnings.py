@@ -24,7 +24,7 @@ def link_warnings(
 ) -> tuple[str, ...]:
     """Return the warnings for a new link; ``known`` are the keys the caller may see. Blocking."""
     now = node.wall.now_ms()
-    others = [one for one in known if one.usable(now) and one.key_id != caller.key_id]
+    others = [one for one in known if one.is_usable(now) and one.key_id != caller.key_id]
     links = list(_active_links(node, caller, others))
     if not is_upload:
         inboxes = [at for at, takes_uploads in links if takes_uploads and is_inside(at, path)]

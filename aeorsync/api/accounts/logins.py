@@ -56,7 +56,7 @@ async def require_valid_key(call: Call, record: KeyRecord) -> None:
     """Reject a login with a key that is no longer valid."""
     if record.is_revoked:
         raise UnauthorizedError("API key has been revoked")
-    if not record.usable(call.node.wall.now_ms()):
+    if not record.is_usable(call.node.wall.now_ms()):
         raise UnauthorizedError("API key has expired")
     if not await bridge.run(call.node.accounts.has_user, record):
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
@@ -97,7 +97,7 @@ def _key_of_refresh_token(
     """Return the key of a refresh token's login session, or None if it is no longer valid."""
     session = accounts.chains.get(token)
     record = None if session is None else accounts.by_id(session.key_id)
-    if record is None or not record.usable(now_ms) or not accounts.has_user(record):
+    if record is None or not record.is_usable(now_ms) or not accounts.has_user(record):
         return None
     return record
 

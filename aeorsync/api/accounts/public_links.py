@@ -254,7 +254,7 @@ def link_state(
 ) -> LinkStatus:
     """Return the state of a link in a view of the tree."""
     is_used_up = link.downloads is not None and use.downloads >= link.downloads
-    if not record.usable(node.wall.now_ms()) or is_used_up or not node.accounts.has_user(record):
+    if not record.is_usable(node.wall.now_ms()) or is_used_up or not node.accounts.has_user(record):
         return "ended"
     path = TreePath(link.path)
     visible = view.sight(path)

@@ -181,7 +181,7 @@ class Locks:
         if record is None:
             return EVERYTHING if key_id == bearer_tokens.ROOT else NOTHING
         try:
-            return (accounts.access(record) if record.usable(self._now_ms) else None) or NOTHING
+            return (accounts.access(record) if record.is_usable(self._now_ms) else None) or NOTHING
         except BadRequestError:
             return NOTHING  # this node cannot read its rules, and refuses its requests
 

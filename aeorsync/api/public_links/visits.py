@@ -120,7 +120,7 @@ async def authenticate_visit(call: Call) -> Visit:
     if found is None:
         raise NotFoundError("there is no such link; perhaps its address was not copied whole")
     key, link, access, use = found
-    if not key.usable(node.wall.now_ms()) or access is None:
+    if not key.is_usable(node.wall.now_ms()) or access is None:
         raise EndedError("this link has ended; ask whoever sent it")
     visit = Visit(
         call=replace(call, caller=Caller(key.user_id, key_id=key.key_id, access=access)),

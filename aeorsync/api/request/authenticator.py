@@ -235,7 +235,7 @@ class Authenticator:
             known = await bridge.run(self._look_up_key, self._generation, find)
             _add_to_cache(self._cache.keys, name, known)
         record = known.record
-        if record is None or not record.usable(self.node.wall.now_ms()):
+        if record is None or not record.is_usable(self.node.wall.now_ms()):
             raise UnauthorizedError("The API key is unknown, revoked or expired")
         if known.access is None:
             # Without its rules, the key would allow everything.

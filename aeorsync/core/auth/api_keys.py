@@ -140,7 +140,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         """Whether ``key`` matches this record. The comparison takes constant time."""
         return hmac.compare_digest(digest(key.text), bytes.fromhex(self.key_hash))
 
-    def usable(self, now_ms: int) -> bool:
+    def is_usable(self, now_ms: int) -> bool:
         """Whether the key is neither revoked nor expired."""
         return not self.is_revoked and now_ms < self.expires_at
 

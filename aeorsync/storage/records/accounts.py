@@ -234,7 +234,7 @@ class Accounts:
         expired_sessions = [
             name for name, chain in self.chains.records.all() if _is_expired(chain, now_ms)
         ]
-        unusable_keys = [name for name, record in self._keys.all() if not record.usable(now_ms)]
+        unusable_keys = [name for name, record in self._keys.all() if not record.is_usable(now_ms)]
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
             idle = [name for name in unusable_keys if _is_idle(keys, name, now_ms)]
@@ -270,7 +270,7 @@ class Accounts:
         if key_id is None:
             return None
         maker = self._given_by_id(key_id) or keys.get(str(key_id))
-        if maker is None or not maker.usable(keys.draft.now_ms):
+        if maker is None or not maker.is_usable(keys.draft.now_ms):
             raise NotFoundError("the key it is made with has been revoked")
         return maker
 
@@ -279,7 +279,7 @@ class Accounts:
             record
             for record in self.all()
             if record.user_id == new.user_id
-            and (record.public_link is None or record.usable(new.created_at))
+            and (record.public_link is None or record.is_usable(new.created_at))
         ]
         if sum(new.user_id != ROOT or bool(record.bounds) for record in keys) >= MAX_KEYS:
             raise ConflictError(
@@ -304,7 +304,7 @@ def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]
 def _is_idle(keys: RecordEditor[KeyRecord], name: str, now_ms: int) -> bool:
     """Whether a key expired or was revoked more than `KEPT_MS` ago."""
     record = keys.get(name)
-    if record is None or record.usable(now_ms):
+    if record is None or record.is_usable(now_ms):
         return False
     changed = keys.changed_at(name) if record.is_revoked else record.expires_at
     return now_ms - changed > KEPT_MS

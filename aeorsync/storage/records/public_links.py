@@ -109,7 +109,7 @@ class PublicLinks:
             keys, lambda path: path in arrived or _find_covering_move(left, path)
         ):
             move = _move_of(draft, link, left)
-            if move is not None and _is_followed(move) and record.usable(draft.now_ms):
+            if move is not None and _is_followed(move) and record.is_usable(draft.now_ms):
                 # If the new path is too long for a rule, the link keeps its old path.
                 with suppress(BadRequestError):
                     created = move.target_created

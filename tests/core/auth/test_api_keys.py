@@ -91,9 +91,9 @@ def test_other_bytes_are_refused_as_a_record_as_is_one_too_deep_or_too_long(body
 
 
 def test_a_key_is_usable_until_it_expires_or_is_revoked() -> None:
-    assert RECORD.usable(1_999)
-    assert not RECORD.usable(2_000)
-    assert not replace(RECORD, is_revoked=True).usable(1_000)
+    assert RECORD.is_usable(1_999)
+    assert not RECORD.is_usable(2_000)
+    assert not replace(RECORD, is_revoked=True).is_usable(1_000)
 
 
 READ = KeyRule("/a/**", "-r--l---")

@@ -41,7 +41,7 @@ class Peer(Accounts):
     def usable(self, *texts: str) -> list[bool]:
         records = [self.find(text) for text in texts]
         assert [self.by_id(one.key_id) for one in records] == records
-        return [one.usable(2) for one in records]
+        return [one.is_usable(2) for one in records]
 
     def edit(self, user: UserRecord, **changes: object) -> None:
         self.users.change(user.user_id, lambda old: replace(old, **changes)).result(30)

@@ -111,7 +111,7 @@ class StartStory:
         if root is not None:
             record = data.accounts.find(root)
             assert record is not None
-            assert record.usable(SystemClock().now_ms())
+            assert record.is_usable(SystemClock().now_ms())
 
     def _open(self, base: Path) -> OpenedData:
         settings = Settings(
