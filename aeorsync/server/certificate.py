@@ -82,7 +82,7 @@ class OwnCertificate:
         if current is None:
             secret = randomness.token_bytes(KEY_SIZE)
             certificate = self._ca.issue(secret, self._node_id, names, now, revoked_until)
-        elif current.needs_renewal(now) or not current.has(names):
+        elif current.needs_renewal(now) or not current.covers_names(names):
             certificate = self._ca.renew(current, names, now)
         else:
             return current

@@ -59,7 +59,7 @@ class NodeCertificate:
     valid_from: datetime  # the first moment at which it is valid
     valid_until: datetime  # the last moment at which it is valid
 
-    def has(self, names: Iterable[str]) -> bool:
+    def covers_names(self, names: Iterable[str]) -> bool:
         """Whether it is valid for all names and addresses that a certificate can have."""
         return {str(one.value) for one in _subject_alt_names(names)} <= self.names
 
