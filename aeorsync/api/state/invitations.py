@@ -87,7 +87,7 @@ class Invitation:
 
         def agree_on_secret() -> tuple[SharedSecret, bytes]:
             ours = Exchange(self.code, is_host=True, random=randomness.token_bytes)
-            return ours.agree(message), ours.message
+            return ours.derive_secret(message), ours.message
 
         secret, reply = await bridge.run(agree_on_secret)
         name = randomness.token_hex(16)

@@ -64,7 +64,7 @@ class Exchange:
         self._random = random
         self.message: bytes = self._side.start()  # for the other side
 
-    def agree(self, message: bytes) -> SharedSecret:
+    def derive_secret(self, message: bytes) -> SharedSecret:
         """Derive the shared secret from the other side's message."""
         if len(message) != MESSAGE_SIZE:
             raise BadRequestError(f"a code exchange message must have {MESSAGE_SIZE} bytes")

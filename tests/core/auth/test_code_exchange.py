@@ -15,7 +15,7 @@ def exchanged(ours: Code, theirs: Code) -> tuple[SharedSecret, SharedSecret]:
     host = Exchange(ours, is_host=True, random=os.urandom)
     guest = Exchange(theirs, is_host=False, random=os.urandom)
     messages = guest.message, host.message
-    return host.agree(messages[0]), guest.agree(messages[1])
+    return host.derive_secret(messages[0]), guest.derive_secret(messages[1])
 
 
 def test_with_the_same_code_each_side_decrypts_only_the_other_sides_messages() -> None:
@@ -37,5 +37,5 @@ def test_invalid_exchange_message_is_rejected() -> None:
     mine = Exchange(CODE, is_host=True, random=os.urandom).message
     for message in (b"", b"A" * 32, b"A" + bytes(32), b"A" + b"\xff" * 32, b"X" * 33, mine):
         with pytest.raises(BadRequestError):
-            Exchange(CODE, is_host=True, random=os.urandom).agree(message)
+            Exchange(CODE, is_host=True, random=os.urandom).derive_secret(message)
     assert len(mine) == MESSAGE_SIZE
