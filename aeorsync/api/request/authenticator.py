@@ -189,7 +189,7 @@ class Authenticator:
         if (
             session is None
             or not session.in_browser
-            or token_status(session, token, now) is not TokenStatus.GOOD
+            or token_status(session, token, now) is not TokenStatus.VALID
         ):
             raise UnauthorizedError("You are not signed in any more")
         key_id = session.key_id

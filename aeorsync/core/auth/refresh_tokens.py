@@ -142,7 +142,7 @@ def mark(name: str) -> str:
 class TokenStatus(Enum):
     """Whether a token of a login session is valid."""
 
-    GOOD = "valid"
+    VALID = "valid"
     OVER = "expired or revoked"
     REUSED = "reused"
 
@@ -153,10 +153,10 @@ def token_status(chain: LoginSession, token: RefreshToken, now_ms: int) -> Token
         return TokenStatus.OVER
     digest = token.digest
     if hmac.compare_digest(digest, chain.current):
-        return TokenStatus.GOOD
+        return TokenStatus.VALID
     is_previous = chain.previous is not None and hmac.compare_digest(digest, chain.previous)
     if is_previous and abs(now_ms - chain.rotated_at) <= GRACE_MS:
-        return TokenStatus.GOOD
+        return TokenStatus.VALID
     return TokenStatus.REUSED
 
 

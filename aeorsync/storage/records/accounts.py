@@ -462,7 +462,7 @@ class LoginSessions:
             if chain is None or chain.in_browser:
                 return None
             what = refresh_tokens.token_status(chain, token, now)
-            if what is TokenStatus.GOOD:
+            if what is TokenStatus.VALID:
                 rotated = refresh_tokens.rotate(chain, token, following, now, until_ms)
                 if rotated != chain:
                     chains.put(token.name, rotated)
