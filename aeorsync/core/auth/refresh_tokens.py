@@ -143,14 +143,14 @@ class TokenStatus(Enum):
     """Whether a token of a login session is valid."""
 
     VALID = "valid"
-    OVER = "expired or revoked"
+    EXPIRED = "expired or revoked"
     REUSED = "reused"
 
 
 def token_status(chain: LoginSession, token: RefreshToken, now_ms: int) -> TokenStatus:
     """Return the status of a token in the login session it names; see the table at the top."""
     if chain.is_revoked or now_ms >= chain.expires_at:
-        return TokenStatus.OVER
+        return TokenStatus.EXPIRED
     digest = token.digest
     if hmac.compare_digest(digest, chain.current):
         return TokenStatus.VALID
