@@ -101,4 +101,4 @@ class NodeTls:
 
     def _reject_revoked(self, serial: int) -> None:
         if self._roster is not None:
-            self._roster.revocations.reject_if_revoked(Serial.of(serial).node_id, serial)
+            self._roster.revocations.reject_if_revoked(Serial.from_int(serial).node_id, serial)

@@ -103,7 +103,7 @@ class Mesh:
         """Wake the links to nodes with revoked certificates, so that these links disconnect."""
         revoked = set(self._roster.revocations.all())
         for serial in revoked - self._revoked:
-            if link := self._links.by_node_id(Serial.of(serial).node_id):
+            if link := self._links.by_node_id(Serial.from_int(serial).node_id):
                 link.wake()
         self._revoked = revoked
 

@@ -255,7 +255,7 @@ def _to_node_certificate(pem: bytes, certificate: x509.Certificate) -> NodeCerti
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return NodeCertificate(
         pem=pem,
-        serial=Serial.of(certificate.serial_number),
+        serial=Serial.from_int(certificate.serial_number),
         names=frozenset(str(name.value) for name in names),
         valid_from=certificate.not_valid_before_utc,
         valid_until=certificate.not_valid_after_utc,

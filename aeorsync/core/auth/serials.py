@@ -31,14 +31,14 @@ class Serial(NamedTuple):
         return self.node_id << 2 * _TIME | (self.key_made & _MASK) << _TIME | (self.signed & _MASK)
 
     @classmethod
-    def of(cls, number: int) -> "Serial":
+    def from_int(cls, number: int) -> "Serial":
         """Return the parts of a serial; the node id is 0 if no node made it."""
         return cls(number >> 2 * _TIME, number >> _TIME & _MASK, number & _MASK)
 
 
 def revokes(revoked: int, presented: int) -> bool:
     """Whether revoking the serial ``revoked`` also revokes the serial ``presented``."""
-    was, now = Serial.of(revoked), Serial.of(presented)
+    was, now = Serial.from_int(revoked), Serial.from_int(presented)
     is_of_node = was.node_id == now.node_id != 0
     return revoked == presented or (is_of_node and was.key_made >= now.key_made)
 

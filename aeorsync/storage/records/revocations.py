@@ -75,7 +75,7 @@ class Revocations:
         ``shown`` is the serial of the certificate that the node presents, or None to use the one
         it last presented. Raises `RevokedError` if that certificate was revoked.
         """
-        if shown is None or Serial.of(shown).node_id != node_id:
+        if shown is None or Serial.from_int(shown).node_id != node_id:
             shown = self._shown.get(node_id, int(Serial(node_id, 0, 0)))
         else:
             # Open connections report the certificate with which they were established.
@@ -99,7 +99,7 @@ class Revocations:
         return max(known, REVOKED_UNTIL.read(self._repository) or 0) if is_own else known
 
     def _until(self, node_id: int) -> int:
-        serials = map(Serial.of, self.all())
+        serials = map(Serial.from_int, self.all())
         return max((one.key_made for one in serials if one.node_id == node_id), default=0)
 
     def _read(self) -> Mapping[int, int]:

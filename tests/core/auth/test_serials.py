@@ -10,7 +10,7 @@ NODE = 0x5F3A_0000_0000_0007
 
 def test_a_serial_keeps_node_key_and_time() -> None:
     serial = Serial(NODE, 1_800_000_000, 1_800_000_500)
-    assert Serial.of(int(serial)) == serial
+    assert Serial.from_int(int(serial)) == serial
 
 
 @pytest.mark.parametrize(
