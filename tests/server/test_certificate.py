@@ -56,7 +56,7 @@ async def test_a_certificate_is_renewed_when_a_third_of_its_life_is_left(kept: K
     for days, is_due in ((0, False), (200, False), (220, True), (0, False)):
         kept.clock.now += days * DAY_MS
         assert await kept.renewed() is is_due
-    key = AUTHORITY.read(kept.file.read_bytes()).serial.key_made
+    key = AUTHORITY.read(kept.file.read_bytes()).serial.key_created
     assert key == NOW // 1000, "the key stays, so a revocation does"
 
 

@@ -24,11 +24,11 @@ class Serial(NamedTuple):
     """The serial of a certificate that a node made for itself."""
 
     node_id: int
-    key_made: int  # when its key was made, in seconds since the Unix epoch
+    key_created: int  # when its key was made, in seconds since the Unix epoch
     signed: int  # when it was signed, in seconds since the Unix epoch
 
     def __int__(self) -> int:
-        return self.node_id << 2 * _TIME | (self.key_made & _MASK) << _TIME | (self.signed & _MASK)
+        return self.node_id << 2 * _TIME | (self.key_created & _MASK) << _TIME | (self.signed & _MASK)
 
     @classmethod
     def from_int(cls, number: int) -> "Serial":
@@ -40,7 +40,7 @@ def revokes(revoked: int, presented: int) -> bool:
     """Whether revoking the serial ``revoked`` also revokes the serial ``presented``."""
     was, now = Serial.from_int(revoked), Serial.from_int(presented)
     is_of_node = was.node_id == now.node_id != 0
-    return revoked == presented or (is_of_node and was.key_made >= now.key_made)
+    return revoked == presented or (is_of_node and was.key_created >= now.key_created)
 
 
 def parse_serial(text: str) -> int:

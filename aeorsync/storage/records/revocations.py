@@ -100,7 +100,7 @@ class Revocations:
 
     def _until(self, node_id: int) -> int:
         serials = map(Serial.from_int, self.all())
-        return max((one.key_made for one in serials if one.node_id == node_id), default=0)
+        return max((one.key_created for one in serials if one.node_id == node_id), default=0)
 
     def _read(self) -> Mapping[int, int]:
         with self._repository.view() as view:
