@@ -359,7 +359,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
         if "user_id" in changes:
             # Paths that were hidden from the link's creator stay hidden.
             user = call.node.accounts.users.get(old.user_id)
-            limits = () if user is None else user.limits
+            limits = () if user is None else user.rule_lists
             if access_of(old, limits).is_nobody:
                 text = "the link's creator has no permissions now; create a new link"
                 raise ConflictError(text)

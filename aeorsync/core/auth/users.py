@@ -47,7 +47,7 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.json.encode(self)
 
     @property
-    def limits(self) -> tuple[tuple[KeyRule, ...], ...]:
+    def rule_lists(self) -> tuple[tuple[KeyRule, ...], ...]:
         """All rule lists that restrict the user's keys. The first holds the granted rules."""
         return self.rules, *self.bounds
 

@@ -98,7 +98,7 @@ class Accounts:
         if record.user_id == ROOT:
             access = api_keys.access_of(record)
         elif (user := self.users.get(record.user_id)) and user.is_active:
-            access = api_keys.access_of(record, user.limits)
+            access = api_keys.access_of(record, user.rule_lists)
         else:
             return None
         return access.with_private_folders(self._has_store)

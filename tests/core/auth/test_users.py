@@ -79,8 +79,8 @@ def test_suspension_wins_a_concurrent_change() -> None:
 
 def test_rules_set_concurrently_on_two_nodes_both_apply() -> None:
     one, two = (replace(ADA, rules=(rule,)) for rule in (A, B))
-    assert set(users.join_records([one, two]).limits) == {(A,), (B,)}
-    assert users.join_records([one, two, one]).limits == ((A,), (B,))
+    assert set(users.join_records([one, two]).rule_lists) == {(A,), (B,)}
+    assert users.join_records([one, two, one]).rule_lists == ((A,), (B,))
 
 
 def test_merge_keeps_rule_removal_and_retains_the_other_rules_as_bounds() -> None:
