@@ -21,7 +21,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import PeerState
-from aeorsync.core.addresses import PORT, expand_address
+from aeorsync.core.addresses import DEFAULT_PORT, expand_address
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime import bridge
 from aeorsync.storage.records.sync_history import (
@@ -334,7 +334,7 @@ def _to_cluster_node(peer: PeerState, sums: Mapping[tuple[int, str], CycleSums])
         id=peer.node_id,
         name=peer.called,
         address=url.hostname or "",
-        port=url.port or _PORTS.get(url.scheme, PORT),
+        port=url.port or _PORTS.get(url.scheme, DEFAULT_PORT),
         enabled=peer.enabled,
         last_seen=_optional_datetime(peer.last_sync_at),
         status=status,

@@ -8,7 +8,7 @@ import msgspec
 
 from aeorsync.errors import BadRequestError
 
-PORT: Final = 6830
+DEFAULT_PORT: Final = 6830
 """The default port of a node."""
 _MAX_ADDRESS: Final = 2048
 _WEBSOCKET_SCHEMES: Final = {"ws": "http", "wss": "https"}
@@ -53,7 +53,7 @@ def expand_address(text: str, scheme: str = "http") -> str:
         has_port = urlsplit(f"//{text}").port is not None
     except ValueError:
         has_port = True  # validation rejects the URL later
-    return f"{scheme}://{text}" if has_port else f"{scheme}://{text}:{PORT}"
+    return f"{scheme}://{text}" if has_port else f"{scheme}://{text}:{DEFAULT_PORT}"
 
 
 def shorten_address(address: str) -> str:
@@ -65,7 +65,7 @@ def shorten_address(address: str) -> str:
     parts = urlsplit(address)
     if parts.port is None:
         return address
-    port = None if parts.port == PORT else parts.port
+    port = None if parts.port == DEFAULT_PORT else parts.port
     return _format_url("", parts.hostname or "", port).removeprefix("://")
 
 

@@ -20,7 +20,7 @@ from aeorsync.config import values
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
-from aeorsync.core.addresses import PORT, expand_address, is_weaker
+from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_weaker
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import (
@@ -154,7 +154,7 @@ def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
     if isinstance(error, UntrustedError):
         return CommandError(error.message, Exit.NODE_UNREACHABLE)
     parts = urlsplit(url)
-    host_and_port = f"{parts.hostname}:{parts.port or PORT}"
+    host_and_port = f"{parts.hostname}:{parts.port or DEFAULT_PORT}"
     text = f"No response from {host_and_port}. Is that machine on, and in this network?"
     return CommandError(text, Exit.NODE_UNREACHABLE)
 

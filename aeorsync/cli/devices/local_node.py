@@ -24,7 +24,7 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode, is_loopback
 from aeorsync.config.target import is_unconfigured, stored_key
 from aeorsync.config.xdg import app_directory
-from aeorsync.core.addresses import PORT
+from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, SilentError, UnavailableError
 from aeorsync.remote.connection import Connection
@@ -32,7 +32,7 @@ from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.disk import durable
 from aeorsync.storage.data_folder import DataFolder
 
-_URL: Final = f"https://localhost:{PORT}"
+_URL: Final = f"https://localhost:{DEFAULT_PORT}"
 _READY_S: Final = 60
 _PAUSE_S: Final = 0.2
 _LOOK_S: Final = 5.0
@@ -88,7 +88,7 @@ def ensure_node_running(
 def _service(url: str) -> Service:
     parts = urlsplit(url)
     tls = ("--tls", "auto") if parts.scheme == "https" else ()
-    port = () if parts.port in {None, PORT} else ("--port", str(parts.port))
+    port = () if parts.port in {None, DEFAULT_PORT} else ("--port", str(parts.port))
     return Service(
         "aeorsync-node", ("start", *tls, "-D", str(app_directory("XDG_DATA_HOME")), *port)
     )
