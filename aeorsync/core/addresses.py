@@ -81,7 +81,7 @@ def with_https(address: str) -> str:
     return _format_url("https", parts.hostname or "", parts.port)
 
 
-def is_weaker(address: str, than: str) -> bool:
+def is_tls_downgrade(address: str, than: str) -> bool:
     """Whether ``address`` is unencrypted while ``than`` is encrypted."""
     return than.startswith("https:") and not address.startswith("https:")
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.core.addresses import is_weaker, parse_address, replace_host
+from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host
 from aeorsync.errors import BadRequestError
 
 
@@ -55,7 +55,7 @@ def test_replace_host_keeps_scheme_and_port() -> None:
 
 def test_only_https_to_http_is_a_downgrade() -> None:
     plain, safe = "http://b:1", "https://b:1"
-    assert is_weaker(plain, safe)
-    assert not is_weaker(safe, plain)
-    assert not is_weaker(plain, plain)
-    assert not is_weaker(safe, safe)
+    assert is_tls_downgrade(plain, safe)
+    assert not is_tls_downgrade(safe, plain)
+    assert not is_tls_downgrade(plain, plain)
+    assert not is_tls_downgrade(safe, safe)

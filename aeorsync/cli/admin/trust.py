@@ -20,7 +20,7 @@ from aeorsync.config import values
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
-from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_weaker
+from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_tls_downgrade
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import (
@@ -161,7 +161,7 @@ def _unreachable_error(url: str, error: UnavailableError) -> CommandError:
 
 async def _choose_address(url: str, welcome: Welcome) -> RedeemedCode:
     """Choose the address for the login: never an unencrypted one if the node has another."""
-    best = next((one for one in welcome.addresses if is_weaker(url, one)), url)
+    best = next((one for one in welcome.addresses if is_tls_downgrade(url, one)), url)
     if not best.startswith("https:"):
         return RedeemedCode(TargetNode(best, welcome.key), None, welcome)
     try:

@@ -42,7 +42,7 @@ from aeorsync.cluster.peers.records import (
     is_id,
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_of_links
-from aeorsync.core.addresses import is_weaker, parse_address, replace_host, with_https
+from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import UNREADABLE, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
@@ -367,7 +367,7 @@ class LinkRegistry:
 
 def _safe_address_changes(link: LinkRecord, address: str) -> dict[str, object]:
     """Return the field changes for a new address; none for a downgrade from ``https``."""
-    return {} if is_weaker(address, link.address) else link.address_changes(address)
+    return {} if is_tls_downgrade(address, link.address) else link.address_changes(address)
 
 
 def _task_name(link: Link) -> str:
@@ -493,7 +493,7 @@ def _seen_from(helper: str, address: str) -> str:
 
 def _without_downgrades(known: str, addresses: Iterable[str]) -> list[str]:
     """Return the addresses to try, each once; no ``http`` if ``https`` is known of the node."""
-    return [one for one in dict.fromkeys(addresses) if not is_weaker(one, known)]
+    return [one for one in dict.fromkeys(addresses) if not is_tls_downgrade(one, known)]
 
 
 async def fetch_node_id(context: LinkContext, address: str) -> int | None:
