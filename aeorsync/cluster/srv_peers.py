@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.cluster.member import Member
-from aeorsync.core.addresses import Service, parse_address
+from aeorsync.core.addresses import SrvService, parse_address
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
@@ -47,7 +47,7 @@ class SrvPeers:
     def __init__(
         self,
         member: Member,
-        service: Service | None,
+        service: SrvService | None,
         wall: WallClock,
         interval_s: float,
         scheme: str,
@@ -72,7 +72,7 @@ class SrvPeers:
             else:
                 return
 
-    async def _discover(self, service: Service, before: SrvState) -> SrvState:
+    async def _discover(self, service: SrvService, before: SrvState) -> SrvState:
         """Read the records, and link to the nodes that have no link yet."""
         from aeorsync.remote.srv import resolve_service  # noqa: PLC0415  # slow to import
 

@@ -44,7 +44,7 @@ from aeorsync.config.values import (
     parse_url,
     read_env_variable,
 )
-from aeorsync.core.addresses import Service
+from aeorsync.core.addresses import SrvService
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
@@ -138,7 +138,7 @@ class Settings(msgspec.Struct, frozen=True):
     name: str = ""  # display name; empty for the host name
     zone: str = ""  # location of this node; empty if not set
     topology: Topology = Topology.MESH  # `MESH` or `EXPLICIT`
-    peers_srv: Service | None = None  # service whose SRV records name nodes; None for none
+    peers_srv: SrvService | None = None  # service whose SRV records name nodes; None for none
     peers_srv_interval: int = 60  # seconds between SRV lookups; 0 for one lookup
     auto_sync: bool = True  # whether peers sync automatically
     consistency: Level = "eventual"  # nodes that must store a write before the response

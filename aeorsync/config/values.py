@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.core import durations
-from aeorsync.core.addresses import Service, parse_service
+from aeorsync.core.addresses import SrvService, parse_service
 from aeorsync.core.auth.fingerprints import parse_fingerprint
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.replication.consistency import Level, parse_level
@@ -246,7 +246,7 @@ def parse_topology(given: RawValue) -> Topology:
     raise given.error("is not a topology: use mesh or explicit")
 
 
-def parse_srv(given: RawValue) -> Service | None:
+def parse_srv(given: RawValue) -> SrvService | None:
     """Return the service whose SRV records name nodes; None for an empty text."""
     if not given.text:
         return None

@@ -91,7 +91,7 @@ def _format_url(scheme: str, host: str, port: int | None) -> str:
     return f"{scheme}://{shown}" + (f":{port}" if port is not None else "")
 
 
-class Service(msgspec.Struct, frozen=True):
+class SrvService(msgspec.Struct, frozen=True):
     """A DNS service to look up."""
 
     name: str  # name of its SRV records
@@ -100,10 +100,10 @@ class Service(msgspec.Struct, frozen=True):
     port: int = 53
 
 
-def parse_service(text: str) -> Service:
+def parse_service(text: str) -> SrvService:
     """Parse a service such as ``_aeorsync._tcp.example.org`` or ``…@10.0.0.2:8600``."""
     match = _SERVICE_PATTERN.fullmatch(text)
     port = int(match["port"] or 53) if match else 0
     if not match or len(match["name"]) > _MAX_NAME or not 0 < port < 1 << 16:
         raise BadRequestError("is not a service like _aeorsync._tcp.example.org")
-    return Service(match["name"], match["server"] and match["server"].strip("[]"), port)
+    return SrvService(match["name"], match["server"] and match["server"].strip("[]"), port)

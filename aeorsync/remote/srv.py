@@ -6,14 +6,14 @@ from dns.asyncresolver import Resolver
 from dns.exception import DNSException, Timeout
 from dns.rdtypes.IN.SRV import SRV
 
-from aeorsync.core.addresses import Service
+from aeorsync.core.addresses import SrvService
 from aeorsync.errors import UnavailableError
 
 _MAX_HOSTS: Final = 100
 _DEADLINE_S: Final = 5.0
 
 
-async def resolve_service(service: Service) -> list[tuple[str, int]]:
+async def resolve_service(service: SrvService) -> list[tuple[str, int]]:
     """Return hosts and ports of a service: lowest priority first, then highest weight.
 
     UnavailableError if no name server answers, or there is no such service.

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from aeorsync import __version__
 from aeorsync.cli.main import app
 from aeorsync.config.settings import SETTINGS, AuthMode, Exit, Settings
-from aeorsync.core.addresses import Service
+from aeorsync.core.addresses import SrvService
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import NotFoundError, StartupError
 from aeorsync.wire.compression import Encoding
@@ -56,7 +56,7 @@ FLAGS = {
     "name": ("nas", "nas"),
     "zone": ("attic", "attic"),
     "topology": ("explicit", Topology.EXPLICIT),
-    "peers_srv": ("_a._tcp.b@127.0.0.1:5", Service("_a._tcp.b", "127.0.0.1", 5)),
+    "peers_srv": ("_a._tcp.b@127.0.0.1:5", SrvService("_a._tcp.b", "127.0.0.1", 5)),
     "peers_srv_interval": ("7", 7),
     "peers": ("http://b:1", ("http://b:1",)),
     "join": ("http://c:1", "http://c:1"),

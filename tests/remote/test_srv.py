@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.addresses import Service, parse_service
+from aeorsync.core.addresses import SrvService, parse_service
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.srv import resolve_service
 from tests.support.loops import run
@@ -31,12 +31,12 @@ def test_a_server_that_fails_or_knows_no_such_name_is_an_error_with_a_reason() -
 @pytest.mark.parametrize(
     ("text", "service"),
     [
-        ("_a._tcp.b.c.", Service("_a._tcp.b.c")),
-        ("_a._udp.b@10.0.0.2:8600", Service("_a._udp.b", "10.0.0.2", 8600)),
-        ("_a._tcp.b@[::1]", Service("_a._tcp.b", "::1")),
+        ("_a._tcp.b.c.", SrvService("_a._tcp.b.c")),
+        ("_a._udp.b@10.0.0.2:8600", SrvService("_a._udp.b", "10.0.0.2", 8600)),
+        ("_a._tcp.b@[::1]", SrvService("_a._tcp.b", "::1")),
     ],
 )
-def test_srv_service_name_is_parsed(text: str, service: Service) -> None:
+def test_srv_service_name_is_parsed(text: str, service: SrvService) -> None:
     assert parse_service(text) == service
 
 
