@@ -47,7 +47,7 @@ def next_numbered_name(name: str, taken: Container[str], mark: str = " {}") -> s
     return next(one for one in names if one not in taken)
 
 
-def numbered_quickly(name: str, taken: Container[str], mark: str = " {}") -> str:
+def find_numbered_name_fast(name: str, taken: Container[str], mark: str = " {}") -> str:
     """Return a free name like `next_numbered_name`, using a logarithmic number of lookups.
 
     Above `_FEW_NUMBERS`, the search may skip free numbers.

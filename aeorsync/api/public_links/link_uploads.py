@@ -40,7 +40,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Route
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core import paths
 from aeorsync.core.auth.access import not_found_error
-from aeorsync.core.copy_names import numbered_quickly
+from aeorsync.core.copy_names import find_numbered_name_fast
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.errors import (
@@ -225,4 +225,4 @@ def _unused_path(
             return sight is not None or draft.has_inside(to_key(path))
 
     taken = Taken()
-    return paths.join(folder, numbered_quickly(name, taken, " ({})") if name in taken else name)
+    return paths.join(folder, find_numbered_name_fast(name, taken, " ({})") if name in taken else name)
