@@ -25,7 +25,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.core.copy_names import copy_name, looks_like_copy, looks_like_copy_of
+from aeorsync.core.copy_names import conflict_copy_name, looks_like_copy, looks_like_copy_of
 from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     AeorError,
@@ -291,7 +291,7 @@ class _ConflictCopyUpdater:
         taken = await bridge.run(self._used_names)
         if taken is None:
             return None
-        name = copy_name(local.name(self._path), loser.version, loser.updated, taken)
+        name = conflict_copy_name(local.name(self._path), loser.version, loser.updated, taken)
         path = local.join(self._folder, name)
         shown = RemoteState(
             loser.kind,

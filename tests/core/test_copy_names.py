@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from aeorsync.core.copy_names import (
     MAX_NAME,
-    copy_name,
+    conflict_copy_name,
     looks_like_copy,
     looks_like_copy_of,
     original_of,
@@ -36,7 +36,7 @@ names = st.text(
     ],
 )
 def test_a_copy_is_named_for_the_version_it_shows(name: str, expected: str) -> None:
-    first, other = (copy_name(name, version, WHEN) for version in ("7.1", "7.2"))
+    first, other = (conflict_copy_name(name, version, WHEN) for version in ("7.1", "7.2"))
     assert re.sub("conflict [0-9a-f]{6} ", "conflict ID ", first) == expected
     # Two versions from the same second get distinct names, in whichever order they arrive.
     assert first != other
@@ -46,7 +46,7 @@ def test_a_copy_is_named_for_the_version_it_shows(name: str, expected: str) -> N
 def test_a_name_that_is_taken_gets_a_number() -> None:
     taken: set[str] = set()
     for _ in range(3):
-        taken.add(copy_name("a.txt", "7.1", WHEN, taken))
+        taken.add(conflict_copy_name("a.txt", "7.1", WHEN, taken))
     assert sorted(re.sub(r".*\)", "", name) for name in taken) == [" 2.txt", " 3.txt", ".txt"]
 
 
@@ -55,7 +55,7 @@ def test_a_name_that_is_taken_gets_a_number() -> None:
 def test_generated_conflict_copy_names_are_recognized(name: str, version: str, when: int) -> None:
     taken: set[str] = set()
     for _ in range(3):
-        copy = copy_name(name, version, when, taken)
+        copy = conflict_copy_name(name, version, when, taken)
         taken.add(copy)
         assert len(copy.encode()) <= MAX_NAME
         assert looks_like_copy(copy)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from aeorsync.api.dav.resources import Resource
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.copy_names import copy_name, looks_like_copy, looks_like_copy_of, original_of
+from aeorsync.core.copy_names import conflict_copy_name, looks_like_copy, looks_like_copy_of, original_of
 from aeorsync.core.paths import TreePath, from_key, join, parent, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DeniedError
@@ -72,7 +72,7 @@ def copies_of(repository: Repository, entries: Entries, path: TreePath) -> list[
     folder, name = parent(path), paths.name(path)
     used = _UsedNames(entries, folder)
     return [
-        ConflictCopy(join(folder, copy_name(name, one.id, one.updated, used)), path, one)
+        ConflictCopy(join(folder, conflict_copy_name(name, one.id, one.updated, used)), path, one)
         for one in repository.shown(path, visible).losers
         if one.kind == Kind.FILE and not one.deleted
     ]

@@ -15,7 +15,7 @@ from aeorsync.client.private.server import REPLAYED
 from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_concurrently
 from aeorsync.client.private.writing import Change
 from aeorsync.core import paths
-from aeorsync.core.copy_names import copy_name, next_numbered_name
+from aeorsync.core.copy_names import conflict_copy_name, next_numbered_name
 from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitDelete
@@ -248,7 +248,7 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             raise ConflictError(f"{folder}/{name} already exists; nothing was changed")
         found: dict[str, ConflictVersion] = {}
         for one in versions:
-            chosen = name or copy_name(file_name, one.id, one.updated_at, used_names)
+            chosen = name or conflict_copy_name(file_name, one.id, one.updated_at, used_names)
             chosen = next_numbered_name(chosen, used_names) if chosen in used_names else chosen
             used_names.add(chosen)
             found[paths.parse(f"{folder}/{chosen}")] = one

@@ -11,7 +11,7 @@ import msgspec
 
 from aeorsync.core import paths
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
-from aeorsync.core.copy_names import copy_name, next_numbered_name
+from aeorsync.core.copy_names import conflict_copy_name, next_numbered_name
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version
@@ -153,7 +153,7 @@ def _save_copies(
     taken = _UsedNames(draft, parent(path), access)
     for number, version in enumerate(versions, 1):
         if not name:
-            own = copy_name(paths.name(path), version.id, version.updated, taken)
+            own = conflict_copy_name(paths.name(path), version.id, version.updated, taken)
         elif number == 1:
             own = name
         else:
