@@ -35,7 +35,7 @@ def conflict_copy_name(name: str, version: str, updated_ms: int, taken: Containe
     digits = content_hash(version.encode()).hex()[:_ID_DIGITS]
     mark = f" (conflict {digits} {day:%Y-%m-%d %H-%M-%S})"
     tails = chain([mark + suffix], (f"{mark} {number}{suffix}" for number in count(2)))
-    return _first_free(stem, tails, taken)
+    return _first_free_name(stem, tails, taken)
 
 
 def next_numbered_name(name: str, taken: Container[str], mark: str = " {}") -> str:
@@ -69,7 +69,7 @@ def _with_number(name: str, number: int, mark: str) -> str:
     stem, suffix = _split_stem_suffix(name)
     if stem.endswith(".tar") and stem != ".tar":
         stem, suffix = stem.removesuffix(".tar"), ".tar" + suffix
-    return _first_free(stem, [mark.format(number) + suffix], ())
+    return _first_free_name(stem, [mark.format(number) + suffix], ())
 
 
 def looks_like_copy(name: str) -> bool:
@@ -102,7 +102,7 @@ def _split_stem_suffix(name: str) -> tuple[str, str]:
     return stem, dot + suffix
 
 
-def _first_free(stem: str, tails: Iterable[str], taken: Container[str]) -> str:
+def _first_free_name(stem: str, tails: Iterable[str], taken: Container[str]) -> str:
     """Return the first free name, truncating the stem so that the tail fits."""
     raw = stem.encode()
     names = (
