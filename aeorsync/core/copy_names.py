@@ -19,7 +19,7 @@ _MAX_SUFFIX: Final = 16
 _ID_DIGITS: Final = 6
 _FEW_NUMBERS: Final = 16
 _MAX_MS: Final = 253_402_300_799_999
-_MARK: Final = re.compile(
+_CONFLICT_SUFFIX: Final = re.compile(
     r" \(conflict [0-9a-f]{1,16} \d{4}-\d\d-\d\d \d\d-\d\d-\d\d\)(?: \d{1,4})?(?=\.[^.]*\Z|\Z)"
 )
 
@@ -74,12 +74,12 @@ def _with_number(name: str, number: int, mark: str) -> str:
 
 def looks_like_copy(name: str) -> bool:
     """Whether a name has the form of a conflict copy. Only the content can confirm it."""
-    return _MARK.search(name) is not None
+    return _CONFLICT_SUFFIX.search(name) is not None
 
 
 def looks_like_copy_of(name: str, original: str) -> bool:
     """Whether a name has the form of a conflict copy of the file ``original``."""
-    found = _MARK.search(name)
+    found = _CONFLICT_SUFFIX.search(name)
     if found is None:
         return False
     stem, suffix = _split_stem_suffix(original)
@@ -91,7 +91,7 @@ def looks_like_copy_of(name: str, original: str) -> bool:
 
 def original_of(name: str) -> str:
     """Return the original file name of a conflict copy. A long name stays truncated."""
-    return _MARK.sub("", name)
+    return _CONFLICT_SUFFIX.sub("", name)
 
 
 def _split_stem_suffix(name: str) -> tuple[str, str]:
