@@ -17,7 +17,7 @@ from aeorsync.core.paths import MAX_NAME
 
 _MAX_SUFFIX: Final = 16
 _ID_DIGITS: Final = 6
-_FEW_NUMBERS: Final = 16
+_LINEAR_SEARCH_LIMIT: Final = 16
 _MAX_MS: Final = 253_402_300_799_999
 _CONFLICT_SUFFIX: Final = re.compile(
     r" \(conflict [0-9a-f]{1,16} \d{4}-\d\d-\d\d \d\d-\d\d-\d\d\)(?: \d{1,4})?(?=\.[^.]*\Z|\Z)"
@@ -50,7 +50,7 @@ def next_numbered_name(name: str, taken: Container[str], mark: str = " {}") -> s
 def find_numbered_name_fast(name: str, taken: Container[str], mark: str = " {}") -> str:
     """Return a free name like `next_numbered_name`, using a logarithmic number of lookups.
 
-    Above `_FEW_NUMBERS`, the search may skip free numbers.
+    Above `_LINEAR_SEARCH_LIMIT`, the search may skip free numbers.
     """
 
     def is_free(number: int) -> bool:
@@ -58,7 +58,7 @@ def find_numbered_name_fast(name: str, taken: Container[str], mark: str = " {}")
 
     low, high = 1, 2
     while not is_free(high):
-        low, high = high, high + 1 if high < _FEW_NUMBERS else 2 * high
+        low, high = high, high + 1 if high < _LINEAR_SEARCH_LIMIT else 2 * high
     while high - low > 1:
         middle = (low + high) // 2
         low, high = (low, middle) if is_free(middle) else (middle, high)
