@@ -89,7 +89,7 @@ def looks_like_copy_of(name: str, original: str) -> bool:
     )
 
 
-def original_of(name: str) -> str:
+def original_name(name: str) -> str:
     """Return the original file name of a conflict copy. A long name stays truncated."""
     return _CONFLICT_SUFFIX.sub("", name)
 

@@ -11,7 +11,7 @@ from aeorsync.core.copy_names import (
     conflict_copy_name,
     looks_like_copy,
     looks_like_copy_of,
-    original_of,
+    original_name,
 )
 
 WHEN = 1_795_273_445_000
@@ -40,7 +40,7 @@ def test_a_copy_is_named_for_the_version_it_shows(name: str, expected: str) -> N
     assert re.sub("conflict [0-9a-f]{6} ", "conflict ID ", first) == expected
     # Two versions from the same second get distinct names, in whichever order they arrive.
     assert first != other
-    assert original_of(first) == original_of(name) == name
+    assert original_name(first) == original_name(name) == name
 
 
 def test_a_name_that_is_taken_gets_a_number() -> None:

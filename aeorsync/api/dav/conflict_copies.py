@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from aeorsync.api.dav.resources import Resource
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.copy_names import conflict_copy_name, looks_like_copy, looks_like_copy_of, original_of
+from aeorsync.core.copy_names import conflict_copy_name, looks_like_copy, looks_like_copy_of, original_name
 from aeorsync.core.paths import TreePath, from_key, join, parent, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DeniedError
@@ -100,7 +100,7 @@ def find_copy(
 
 def _possible_originals(view: View, path: TreePath) -> Iterator[TreePath]:
     folder, name = parent(path), paths.name(path)
-    yield join(folder, original_of(name))
+    yield join(folder, original_name(name))
     if len(name.encode()) >= _MAY_BE_CUT:
         prefix = to_key(join(folder, name[: name.rindex(" (conflict ")]))
         for key, _ in view.live_items(prefix, prefix + b"\xff"):

@@ -37,7 +37,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.core.copy_names import looks_like_copy, original_of
+from aeorsync.core.copy_names import looks_like_copy, original_name
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
@@ -208,7 +208,7 @@ async def adopt_outdated_files(
     # An unrecorded conflict copy may be left over from a resolved conflict.
     original_paths = {path: path for path in files}
     for path in copies & files.keys():
-        original_paths[path] = local.join(local.parent(path), original_of(local.name(path)))
+        original_paths[path] = local.join(local.parent(path), original_name(local.name(path)))
     contents, matching = await bridge.run(
         _compare_with_remote, context, files, original_paths, remote_states
     )
