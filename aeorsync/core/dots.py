@@ -15,7 +15,7 @@ The *mark* of a key is the first 8 hex digits of its id. The mark 0 means no aut
 from typing import Final
 from uuid import UUID
 
-NOBODY: Final = 0
+NO_AUTHOR: Final = 0
 _BITS: Final = 32
 _MARKS: Final = (1 << _BITS) - 1
 LAST: Final = _MARKS << _BITS
@@ -40,9 +40,9 @@ def count(n: int) -> int:
 def author(n: int) -> int:
     """Return the mark of the key that wrote a version.
 
-    The result is `NOBODY` if the version was written by a node that predates author marks.
+    The result is `NO_AUTHOR` if the version was written by a node that predates author marks.
     """
-    return n & _MARKS if n > _MARKS else NOBODY
+    return n & _MARKS if n > _MARKS else NO_AUTHOR
 
 
 def is_ahead(seen: int, n: int) -> bool:

@@ -21,7 +21,7 @@ def test_numbers_increase_keep_their_author_and_reveal_a_copied_database(a: int,
 
 
 def test_numbers_from_older_nodes_have_no_author() -> None:
-    assert {dots.author(n) for n in MARKS[1:]} == {dots.NOBODY}
+    assert {dots.author(n) for n in MARKS[1:]} == {dots.NO_AUTHOR}
 
 
 def test_the_mark_of_a_key_is_the_beginning_of_its_id() -> None:

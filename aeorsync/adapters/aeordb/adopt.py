@@ -20,7 +20,7 @@ from aeorsync.adapters.aeordb.states import (
 )
 from aeorsync.core import modes
 from aeorsync.core.chunks.manifest import DENSITY, SLACK, ReferenceList
-from aeorsync.core.dots import NOBODY
+from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import chunk_id, content_hash, hasher
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, ancestors, to_key
@@ -91,7 +91,7 @@ def _adopt_deletion(draft: Draft, finding: ReportedState, entry: Entry | None) -
     # conflict.
     best = max(known or live, key=lambda version: version.rank)
     base = best.content.hash if len(known) == len(live) == 1 else b""
-    draft.write(finding.path, state_of(best, deleted=True, base=base, author=NOBODY), context)
+    draft.write(finding.path, state_of(best, deleted=True, base=base, author=NO_AUTHOR), context)
     return AdoptionResult(None, changed=True, conflict=_is_conflict(draft, finding.path))
 
 
@@ -144,7 +144,7 @@ def _state(draft: Draft, finding: ReportedState, entry: Entry | None, context: V
         mtime=draft.now_ms * 1_000_000,
         created=before.created if before is not None and is_edit else draft.now_ms,
         base=before.content.hash if before is not None and is_edit and len(seen) == 1 else b"",
-        author=NOBODY,
+        author=NO_AUTHOR,
     )
 
 

@@ -273,7 +273,7 @@ async def admit_guest(node: Node, found: Invitation, guest: Guest, by: str) -> A
             return Admission(name, token, None)
         text, record = new_key(_guest_key_record(node, terms, _unused_label(name, keys)))
         by = Intent(
-            author=dots.NOBODY
+            author=dots.NO_AUTHOR
             if terms.inviter_key_id is None
             else dots.mark_of(terms.inviter_key_id)
         )

@@ -79,7 +79,7 @@ class Authors:
 
     def of_mark(self, mark: int) -> Author | None:
         """Return the author whose key has this mark (`core.dots`). See `of_version`."""
-        if mark == dots.NOBODY:
+        if mark == dots.NO_AUTHOR:
             return None
         return self._authors_by_mark().get(mark) or Author(key_id=f"{mark:08x}")
 

@@ -53,7 +53,7 @@ import msgspec
 
 from aeorsync.cluster.members.tombstones import interval_s
 from aeorsync.cluster.peers.records import LinkStore
-from aeorsync.core.dots import NOBODY
+from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
@@ -244,7 +244,7 @@ class Absence:
         if pending_state is not None:
             raise AwayError(_describe_pending(pending_state))
 
-    async def decide(self, *, deletes: bool, author: int = NOBODY) -> int:
+    async def decide(self, *, deletes: bool, author: int = NO_AUTHOR) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.
 
         Files that the other nodes deleted are either deleted locally too, or restored on all
@@ -363,7 +363,7 @@ class Absence:
             _DELETIONS.write(self._repository, found.deletions)
             _FOUND.write(self._repository, files)
 
-    def _delete(self, entries: Entries, author: int = NOBODY) -> int:
+    def _delete(self, entries: Entries, author: int = NO_AUTHOR) -> int:
         """Delete the entries that have not changed since they were found; return how many."""
         items = list(entries.items())
         count = 0

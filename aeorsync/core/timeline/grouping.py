@@ -22,7 +22,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from aeorsync.core.dots import NOBODY
+from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.timeline.changes import PAUSE_MS, FileChange, Harm, time_of, without_extension
 
 LONGEST_MS: Final = 15 * 60_000
@@ -241,7 +241,7 @@ def _ordinary_groups(steps: Sequence[Step]) -> Iterator[Group]:
     run: list[Step] = []
     authors: set[int] = set()
     for step in reversed(steps):
-        own = {one.author for one in step.changes} - {NOBODY}
+        own = {one.author for one in step.changes} - {NO_AUTHOR}
         if run and (
             run[-1].when - step.when > PAUSE_MS
             or run[0].when - step.when > LONGEST_MS

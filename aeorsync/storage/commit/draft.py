@@ -126,12 +126,12 @@ class Draft:
         self._unsorted: list[bytes] = []  # keys edited since the list was last sorted
         self._merged: set[bytes] = set()
         self.told: set[bytes] = set()  # keys that the current operation merged from a peer
-        self.author = dots.NOBODY  # author of the current operation, see `core.dots`
+        self.author = dots.NO_AUTHOR  # author of the current operation, see `core.dots`
         self.operations = 0  # number of operations kept
         # The commit that `commit` returned; None before that, and when nothing changed.
         self.made: Commit | None = None
 
-    def begin(self, author: int = dots.NOBODY) -> None:
+    def begin(self, author: int = dots.NO_AUTHOR) -> None:
         """Start an operation of an author, see `core.dots`."""
         self._open, self._open_via = {}, {}
         self.author, self._open_forgotten, self._open_free = author, set(), []

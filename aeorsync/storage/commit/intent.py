@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 
-from aeorsync.core.dots import NOBODY
+from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.errors import ReadOnlyError, StaleError
 from aeorsync.storage.commit.draft import Draft
@@ -65,7 +65,7 @@ class StoredResponse(NamedTuple):
 class Intent(msgspec.Struct, frozen=True, gc=False):
     """The author, checks and stored response that accompany a change."""
 
-    author: int = NOBODY  # see `core.dots`
+    author: int = NO_AUTHOR  # see `core.dots`
     refusal: Refusal = allow_all  # returns why the author may not change a file
     witness: ChangeObserver | None = (
         None  # observes the change and may reject it before the commit

@@ -175,7 +175,7 @@ def change_of(
 ) -> FileChange:
     """Return the change by which a version arrived."""
     # A restored version keeps its original author, so the restoring user is unknown.
-    author = dots.NOBODY if action == "restored" else dots.author(version.n)
+    author = dots.NO_AUTHOR if action == "restored" else dots.author(version.n)
     return FileChange(
         when, key, action, author, harm, fingerprint(version), version.created, version.mtime
     )
@@ -200,7 +200,7 @@ def _changes(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
         if one.end == "deleted" and deletion is None:
             continue
         if previous is not None and _is_gap(previous, one):
-            yield FileChange(previous.until, key, "changed", dots.NOBODY, "overwritten")
+            yield FileChange(previous.until, key, "changed", dots.NO_AUTHOR, "overwritten")
         if arrival := _arrival(key, previous, one):
             is_deleted = one.end == "deleted" and arrival.action != "restored"
             yield (
@@ -263,4 +263,4 @@ def _author_of_deleted(deleted: PastVersion, versions: list[PastVersion]) -> int
     """Return the author of a deleted version, taken from its tombstone's version vector."""
     known = {one.version.dot for one in versions}
     authors = {dots.author(n) for i, n in deleted.version.vector if (i, n) not in known}
-    return authors.pop() if len(authors) == 1 else dots.NOBODY
+    return authors.pop() if len(authors) == 1 else dots.NO_AUTHOR
