@@ -18,7 +18,7 @@ from uuid import UUID
 NO_AUTHOR: Final = 0
 _BITS: Final = 32
 _MARKS: Final = (1 << _BITS) - 1
-LAST: Final = _MARKS << _BITS
+LAST_NUMBER: Final = _MARKS << _BITS
 """An incarnation that has reached this number is exhausted."""
 
 

@@ -29,4 +29,4 @@ def test_the_mark_of_a_key_is_the_beginning_of_its_id() -> None:
 
 
 def test_a_full_incarnation_still_has_numbers_that_fit() -> None:
-    assert dots.next_number(dots.LAST - (1 << 32), (1 << 32) - 1) < 1 << 64
+    assert dots.next_number(dots.LAST_NUMBER - (1 << 32), (1 << 32) - 1) < 1 << 64

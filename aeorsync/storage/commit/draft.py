@@ -392,7 +392,7 @@ class Draft:
         self, state: State, context: Vector, again: Version | None = None
     ) -> Version:
         """Make a version with a new dot and stamp."""
-        if not self.owns_incarnation or self._n >= dots.LAST:
+        if not self.owns_incarnation or self._n >= dots.LAST_NUMBER:
             # The database may have been restored from a backup, so its next dots may exist.
             self._renew_incarnation()
         self._stamp = hlc.next_stamp(self._stamp, self.now_ms)
