@@ -17,8 +17,8 @@ from uuid import UUID
 
 NO_AUTHOR: Final = 0
 _BITS: Final = 32
-_MARKS: Final = (1 << _BITS) - 1
-LAST_NUMBER: Final = _MARKS << _BITS
+_MARK_MASK: Final = (1 << _BITS) - 1
+LAST_NUMBER: Final = _MARK_MASK << _BITS
 """An incarnation that has reached this number is exhausted."""
 
 
@@ -42,7 +42,7 @@ def author(n: int) -> int:
 
     The result is `NO_AUTHOR` if the version was written by a node that predates author marks.
     """
-    return n & _MARKS if n > _MARKS else NO_AUTHOR
+    return n & _MARK_MASK if n > _MARK_MASK else NO_AUTHOR
 
 
 def is_ahead(seen: int, n: int) -> bool:
