@@ -22,7 +22,7 @@ LAST_NUMBER: Final = _MARK_MASK << _BITS
 """An incarnation that has reached this number is exhausted."""
 
 
-def mark_of(key_id: UUID) -> int:
+def author_mark_of_key(key_id: UUID) -> int:
     """Return the mark of an API key."""
     return key_id.int >> 128 - _BITS
 

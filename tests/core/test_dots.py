@@ -25,7 +25,7 @@ def test_numbers_from_older_nodes_have_no_author() -> None:
 
 
 def test_the_mark_of_a_key_is_the_beginning_of_its_id() -> None:
-    assert f"{dots.mark_of(UUID('1a2b3c4d-0000-4000-8000-000000000000')):08x}" == "1a2b3c4d"
+    assert f"{dots.author_mark_of_key(UUID('1a2b3c4d-0000-4000-8000-000000000000')):08x}" == "1a2b3c4d"
 
 
 def test_a_full_incarnation_still_has_numbers_that_fit() -> None:

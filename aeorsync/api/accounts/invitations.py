@@ -275,7 +275,7 @@ async def admit_guest(node: Node, found: Invitation, guest: Guest, by: str) -> A
         by = Intent(
             author=dots.NO_AUTHOR
             if terms.inviter_key_id is None
-            else dots.mark_of(terms.inviter_key_id)
+            else dots.author_mark_of_key(terms.inviter_key_id)
         )
         adding = await bridge.run(node.accounts.add, record, terms.inviter_key_id, by)
         made = await bridge.await_result(adding)

@@ -90,7 +90,7 @@ class Authors:
             users = {user.user_id: user.username for user in self._accounts.users.all()}
             users[ROOT] = ROOT_NAME
             known = {
-                dots.mark_of(key.key_id): Author(
+                dots.author_mark_of_key(key.key_id): Author(
                     username=users.get(key.user_id), label=key.label, key_id=str(key.key_id)
                 )
                 for key in self._accounts.all()

@@ -69,7 +69,7 @@ class Caller:
     @property
     def author_mark(self) -> int:
         """The caller's id as the author of versions; see `core.dots`."""
-        return dots.NO_AUTHOR if self.key_id is None else dots.mark_of(self.key_id)
+        return dots.NO_AUTHOR if self.key_id is None else dots.author_mark_of_key(self.key_id)
 
     @property
     def is_root(self) -> bool:
