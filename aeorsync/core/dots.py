@@ -32,7 +32,7 @@ def next_number(n: int, mark: int) -> int:
     return ((n >> _BITS) + 1) << _BITS | mark
 
 
-def count(n: int) -> int:
+def write_count(n: int) -> int:
     """Return how many numbers precede ``n``, ignoring authors."""
     return n >> _BITS
 

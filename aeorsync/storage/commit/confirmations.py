@@ -62,7 +62,7 @@ def _group_deletion_ranges(deletions: list[tuple[bytes, Dot]]) -> Iterator[tuple
         if at + 1 < len(deletions):
             next_directory, (next_incarnation, next_n) = deletions[at + 1]
             is_alike = (next_directory, next_incarnation) == (directory, incarnation)
-            if is_alike and dots.count(next_n) == dots.count(n) + 1:
+            if is_alike and dots.write_count(next_n) == dots.write_count(n) + 1:
                 continue
         yield directory, deletions[start][1], (incarnation, n)
         start = at + 1

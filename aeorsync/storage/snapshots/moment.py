@@ -440,14 +440,14 @@ def arrivals(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
     function reads all file tombstones and is needed only for moves by older nodes.
     """
     came = {
-        (incarnation, dots.count(n) + 1): key
+        (incarnation, dots.write_count(n) + 1): key
         for key, last in deleted.items()
         for incarnation, n in last.vector
     }
     found: dict[bytes, int] = {}
     for source, data in view.tombstones(ROOT) if came else ():
         last = visible_versions(decode_entry(data)).winner
-        key = came.get((last.incarnation, dots.count(last.n)), source)
+        key = came.get((last.incarnation, dots.write_count(last.n)), source)
         if key != source and _identity(last) == _identity(deleted[key]):
             found[key] = last.updated
     return found
