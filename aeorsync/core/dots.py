@@ -37,7 +37,7 @@ def write_count(n: int) -> int:
     return n >> _BITS
 
 
-def author(n: int) -> int:
+def author_mark(n: int) -> int:
     """Return the mark of the key that wrote a version.
 
     The result is `NO_AUTHOR` if the version was written by a node that predates author marks.

@@ -122,7 +122,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def author(self) -> int:
         """The mark of the key that wrote it, see `core.dots`."""
-        return dots.author(self.n)
+        return dots.author_mark(self.n)
 
     @property
     def dot(self) -> Dot:

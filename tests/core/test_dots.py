@@ -15,13 +15,13 @@ def test_numbers_increase_keep_their_author_and_reveal_a_copied_database(a: int,
     own = dots.next_number(1 << 32, a)
     later = dots.next_number(own, b)
     assert 0 < dots.next_number(0, a) < own < later
-    assert (dots.author(own), dots.author(later)) == (a, b)
+    assert (dots.author_mark(own), dots.author_mark(later)) == (a, b)
     assert dots.is_ahead(dots.next_number(1 << 32, b), own) == (a != b)  # never issued
     assert (dots.is_ahead(later, own), dots.is_ahead(1 << 32, own)) == (True, False)
 
 
 def test_numbers_from_older_nodes_have_no_author() -> None:
-    assert {dots.author(n) for n in MARKS[1:]} == {dots.NO_AUTHOR}
+    assert {dots.author_mark(n) for n in MARKS[1:]} == {dots.NO_AUTHOR}
 
 
 def test_the_mark_of_a_key_is_the_beginning_of_its_id() -> None:

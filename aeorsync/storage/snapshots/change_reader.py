@@ -158,7 +158,7 @@ class ChangeReader:
     def _scan(self, directory: TreePath, access: Access) -> None:
         is_private = private_root(self._view, directory) is not None
         keys, last, by_dot, edited = self._keys, self._last, self._by_dot, 0
-        author_of = dots.author
+        author_of = dots.author_mark
         for key, data in self._readable(directory, access):
             versions = decode_entry(data).versions
             version = versions[0]

@@ -175,7 +175,7 @@ def change_of(
 ) -> FileChange:
     """Return the change by which a version arrived."""
     # A restored version keeps its original author, so the restoring user is unknown.
-    author = dots.NO_AUTHOR if action == "restored" else dots.author(version.n)
+    author = dots.NO_AUTHOR if action == "restored" else dots.author_mark(version.n)
     return FileChange(
         when, key, action, author, harm, fingerprint(version), version.created, version.mtime
     )
@@ -186,7 +186,7 @@ def deletion_of(key: bytes, version: Version, since: int) -> FileChange | None:
     when = version.updated
     if when - since < SAVING_MS and scratch_names.is_temporary(from_key(key)):
         return None
-    author, content = dots.author(version.n), fingerprint(version)
+    author, content = dots.author_mark(version.n), fingerprint(version)
     return FileChange(
         when, key, "deleted", author, "deleted", content, version.created, version.mtime, since
     )
@@ -262,5 +262,5 @@ def _is_save(gone: PastVersion, following: PastVersion) -> bool:
 def _author_of_deleted(deleted: PastVersion, versions: list[PastVersion]) -> int:
     """Return the author of a deleted version, taken from its tombstone's version vector."""
     known = {one.version.dot for one in versions}
-    authors = {dots.author(n) for i, n in deleted.version.vector if (i, n) not in known}
+    authors = {dots.author_mark(n) for i, n in deleted.version.vector if (i, n) not in known}
     return authors.pop() if len(authors) == 1 else dots.NO_AUTHOR

@@ -135,7 +135,7 @@ async def test_reliable_peer_is_used_after_an_unreliable_one(node: Returning) ->
         await away.require_may_sync()
     assert "/x" not in caught.value.message  # the caller may lack access to it
     assert (await away.decide(deletes=True, author=7), files(node.repository)) == (1, {})
-    assert dots.author(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
+    assert dots.author_mark(entry_at(node.repository, "/x").versions[0].dot[1]) == 7
     with pytest.raises(ConflictError):
         await away.decide(deletes=True)
 
