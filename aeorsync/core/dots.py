@@ -45,6 +45,6 @@ def author_mark(n: int) -> int:
     return n & _MARK_MASK if n > _MARK_MASK else NO_AUTHOR
 
 
-def is_ahead(seen: int, n: int) -> bool:
+def is_ahead_of_counter(seen: int, n: int) -> bool:
     """Whether ``seen`` was never issued by a writer whose counter is at ``n``."""
     return seen > n or (seen != n and seen >> _BITS == n >> _BITS)

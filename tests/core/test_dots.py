@@ -16,8 +16,8 @@ def test_numbers_increase_keep_their_author_and_reveal_a_copied_database(a: int,
     later = dots.next_number(own, b)
     assert 0 < dots.next_number(0, a) < own < later
     assert (dots.author_mark(own), dots.author_mark(later)) == (a, b)
-    assert dots.is_ahead(dots.next_number(1 << 32, b), own) == (a != b)  # never issued
-    assert (dots.is_ahead(later, own), dots.is_ahead(1 << 32, own)) == (True, False)
+    assert dots.is_ahead_of_counter(dots.next_number(1 << 32, b), own) == (a != b)  # never issued
+    assert (dots.is_ahead_of_counter(later, own), dots.is_ahead_of_counter(1 << 32, own)) == (True, False)
 
 
 def test_numbers_from_older_nodes_have_no_author() -> None:

@@ -428,7 +428,7 @@ class Draft:
         versions.
         """
         for incarnation, n in seen:
-            if incarnation == self._incarnation and dots.is_ahead(n, self._n):
+            if incarnation == self._incarnation and dots.is_ahead_of_counter(n, self._n):
                 self._renew_incarnation()
                 return
 
