@@ -4,13 +4,13 @@ import re
 from typing import Final
 
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-_FORM: Final = re.compile(r"([0-9]{1,9})([smhd])", re.ASCII)
+_DURATION_PATTERN: Final = re.compile(r"([0-9]{1,9})([smhd])", re.ASCII)
 
 
 def parse_duration(text: str) -> int | None:
     """Return a duration in seconds, or None unless it is 0 or an integer with s, m, h or d."""
     text = text.strip().lower()
-    match = _FORM.fullmatch("0s" if text == "0" else text)
+    match = _DURATION_PATTERN.fullmatch("0s" if text == "0" else text)
     return int(match[1]) * _SECONDS[match[2]] if match else None
 
 
