@@ -28,7 +28,7 @@ from aeorsync.errors import UNREADABLE
 MAX_ETAG_LENGTH = 8192  # characters
 TAG_SIZE = 8  # bytes
 
-_FORM = re.compile(r"[A-Za-z0-9_-]+\Z")
+_ETAG_PATTERN = re.compile(r"[A-Za-z0-9_-]+\Z")
 _Incarnation = Annotated[int, msgspec.Meta(ge=0)]
 _Counter = Annotated[int, msgspec.Meta(ge=1)]
 
@@ -48,7 +48,7 @@ def make_etag(secret: bytes, path: str, vector: Vector) -> str:
 def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
     """Return the vector in an ETag; None for any text that is not an ETag of ``path``."""
     # Base64 text with one leftover character is invalid.
-    if len(text) > MAX_ETAG_LENGTH or len(text) % 4 == 1 or not _FORM.match(text):
+    if len(text) > MAX_ETAG_LENGTH or len(text) % 4 == 1 or not _ETAG_PATTERN.match(text):
         return None
     raw = _from_text(text)
     body, tag = raw[:-TAG_SIZE], raw[-TAG_SIZE:]
@@ -67,7 +67,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
 
 def have_same_vector(one: str, other: str) -> bool:
     """Whether two ETags contain the same vector, regardless of their secrets."""
-    if not all(len(text) % 4 != 1 and _FORM.match(text) for text in (one, other)):
+    if not all(len(text) % 4 != 1 and _ETAG_PATTERN.match(text) for text in (one, other)):
         return False
     return _from_text(one)[:-TAG_SIZE] == _from_text(other)[:-TAG_SIZE]
 
