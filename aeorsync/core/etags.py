@@ -50,7 +50,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
     # Base64 text with one leftover character is invalid.
     if len(text) > MAX_ETAG_LENGTH or len(text) % 4 == 1 or not _ETAG_PATTERN.match(text):
         return None
-    raw = _from_text(text)
+    raw = _from_base64(text)
     body, tag = raw[:-TAG_SIZE], raw[-TAG_SIZE:]
     if (
         not hmac.compare_digest(tag, _compute_etag_mac(secret, path, body))
@@ -69,10 +69,10 @@ def have_same_vector(one: str, other: str) -> bool:
     """Whether two ETags contain the same vector, regardless of their secrets."""
     if not all(len(text) % 4 != 1 and _ETAG_PATTERN.match(text) for text in (one, other)):
         return False
-    return _from_text(one)[:-TAG_SIZE] == _from_text(other)[:-TAG_SIZE]
+    return _from_base64(one)[:-TAG_SIZE] == _from_base64(other)[:-TAG_SIZE]
 
 
-def _from_text(text: str) -> bytes:
+def _from_base64(text: str) -> bytes:
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
 
 
