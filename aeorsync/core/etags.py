@@ -42,7 +42,7 @@ def make_etag(secret: bytes, path: str, vector: Vector) -> str:
     ``secret`` has 32 bytes, and is the same on every node of the cluster.
     """
     body = _ENCODER.encode(vector)
-    return _to_text(body + _compute_etag_mac(secret, path, body))
+    return _to_base64(body + _compute_etag_mac(secret, path, body))
 
 
 def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
@@ -54,7 +54,7 @@ def read_etag(secret: bytes, path: str, text: str) -> Vector | None:
     body, tag = raw[:-TAG_SIZE], raw[-TAG_SIZE:]
     if (
         not hmac.compare_digest(tag, _compute_etag_mac(secret, path, body))
-        or _to_text(raw) != text
+        or _to_base64(raw) != text
     ):
         return None
     try:
@@ -82,5 +82,5 @@ def _compute_etag_mac(secret: bytes, path: str, body: bytes) -> bytes:
     return blake3(text + b"\0" + body, key=secret).digest(TAG_SIZE)
 
 
-def _to_text(raw: bytes) -> str:
+def _to_base64(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode()

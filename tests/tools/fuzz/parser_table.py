@@ -961,7 +961,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "sealed vector",
         lambda data: cursor_or_refusal(
             seals.read_etag(
-                SECRET, "/a", seals._to_text(data + seals._compute_etag_mac(SECRET, "/a", data))
+                SECRET, "/a", seals._to_base64(data + seals._compute_etag_mac(SECRET, "/a", data))
             )
         ),
         [PACK(VECTOR)],
