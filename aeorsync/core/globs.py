@@ -112,7 +112,7 @@ class Glob:
         return [_outline(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
 
 
-def fixed_part(text: str) -> str:
+def literal_prefix(text: str) -> str:
     """Return the path that every match of a glob equals or lies below; empty for the root."""
     found = _FIXED.match(text)
     return _ESCAPE.sub(r"\1", found[0]) if found else ""

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
-from aeorsync.core.globs import escape, fixed_part, is_literal_path
+from aeorsync.core.globs import escape, literal_prefix, is_literal_path
 from aeorsync.core.protection import spellings, store_of
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.private_folders import has_store
@@ -37,7 +37,7 @@ def _stored_as(view: View, glob: str) -> Iterator[str]:
     """Yield further globs for a glob that names a path, or everything in a folder."""
     if not is_literal_path(glob.removesuffix("/**")):
         return
-    stated = fixed_part(glob)
+    stated = literal_prefix(glob)
     for path in spellings(stated):
         if path != stated and (view.sight(path) is not None or view.is_folder(path)):
             yield escape(path) + ("/**" if glob.endswith("/**") else "")

@@ -14,7 +14,7 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.settings import TargetNode
-from aeorsync.core.globs import fixed_part
+from aeorsync.core.globs import literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, fold, join, parse, to_names
 from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.protection import to_nfc
@@ -34,7 +34,7 @@ class _ClosestPath(NamedTuple):
 
 def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -> None:
     """Warn of each glob whose fixed part does not exist; ``what`` is such as "the denial"."""
-    for text in dict.fromkeys(filter(None, map(fixed_part, globs))):
+    for text in dict.fromkeys(filter(None, map(literal_prefix, globs))):
         # The change itself has succeeded, so a failed check must not fail the command.
         with suppress(CommandError, BadRequestError, NotFoundError):
             if problem := _describe_mismatch(node, parse(text)):

@@ -29,7 +29,7 @@ from itertools import chain, takewhile
 
 from blake3 import blake3
 
-from aeorsync.core.globs import Glob, escape, fixed_part, is_literal_path
+from aeorsync.core.globs import Glob, escape, literal_prefix, is_literal_path
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.protection import (
     enclosing_stores,
@@ -81,7 +81,7 @@ class _Rule:
 
     @classmethod
     def parse(cls, glob: str, permitted: str) -> "_Rule":
-        parsed, target = Glob.parse(glob), fixed_part(glob)
+        parsed, target = Glob.parse(glob), literal_prefix(glob)
         rule = cls(
             parsed,
             parse_flags(permitted),
