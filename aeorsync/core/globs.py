@@ -109,7 +109,7 @@ class Glob:
 
     def templates(self) -> list[bytes]:
         """Return a template for each alternative, with a NUL in place of each wildcard."""
-        return [_outline(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
+        return [_symbols_to_template(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
 
 
 def literal_prefix(text: str) -> str:
@@ -320,7 +320,7 @@ def _symbols_to_regex(symbols: _Symbols) -> bytes:
     return b"".join(parts)
 
 
-def _outline(symbols: _Symbols) -> bytes:
+def _symbols_to_template(symbols: _Symbols) -> bytes:
     above, slash, name = b"".join(map(_symbol_to_template, symbols)).rpartition(_SLASH)
     # A trailing `**` also matches slashes.
     return above + slash + (b"\0" if symbols[-1:] == [_STARS] else name)
