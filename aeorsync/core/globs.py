@@ -279,15 +279,15 @@ def _literal(byte: bytes) -> bytes:
 
 
 def _alternatives(body: bytes) -> list[_Symbols]:
-    return _expand(_GlobReader(body).read_sequence(depth=0))
+    return _expand_braces(_GlobReader(body).read_sequence(depth=0))
 
 
-def _expand(sequence: _Sequence) -> list[_Symbols]:
+def _expand_braces(sequence: _Sequence) -> list[_Symbols]:
     """Return every sequence of symbols that the braces of ``sequence`` allow."""
     expansions: list[_Symbols] = [[]]
     for item in sequence:
         tails = (
-            [tail for alternative in item.alternatives for tail in _expand(alternative)]
+            [tail for alternative in item.alternatives for tail in _expand_braces(alternative)]
             if isinstance(item, _BraceGroup)
             else [[item]]
         )
