@@ -91,7 +91,7 @@ class Glob:
         if len(raw) > MAX_GLOB:
             raise BadRequestError(f"A glob is longer than {MAX_GLOB} bytes.")
         body = raw.lstrip(b"!")
-        alternatives = _alternatives(body)
+        alternatives = _read_alternatives(body)
         expression = b"|".join(map(_symbols_to_regex, alternatives))
         return cls(
             text=text,
@@ -109,7 +109,7 @@ class Glob:
 
     def templates(self) -> list[bytes]:
         """Return a template for each alternative, with a NUL in place of each wildcard."""
-        return [_symbols_to_template(symbols) for symbols in _alternatives(self.text.encode().lstrip(b"!"))]
+        return [_symbols_to_template(symbols) for symbols in _read_alternatives(self.text.encode().lstrip(b"!"))]
 
 
 def literal_prefix(text: str) -> str:
@@ -278,7 +278,7 @@ def _literal(byte: bytes) -> bytes:
     return _SLASH if byte == _SLASH else b"\\x%02x" % byte[0]
 
 
-def _alternatives(body: bytes) -> list[_Symbols]:
+def _read_alternatives(body: bytes) -> list[_Symbols]:
     return _expand_braces(_GlobReader(body).read_sequence(depth=0))
 
 
