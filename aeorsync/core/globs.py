@@ -219,7 +219,7 @@ class _GlobReader:
             case b"?":
                 return _ONE_BYTE
             case _:
-                return _literal(self._next() if byte == b"\\" else byte)
+                return _literal_symbol(self._next() if byte == b"\\" else byte)
 
     def _read_stars(self) -> bytes:
         if self._peek() != b"*":
@@ -273,7 +273,7 @@ class _GlobReader:
         return self._text[self._at - 1 : self._at]
 
 
-def _literal(byte: bytes) -> bytes:
+def _literal_symbol(byte: bytes) -> bytes:
     # A slash is always the same symbol, even if escaped, because it separates segments.
     return _SLASH if byte == _SLASH else b"\\x%02x" % byte[0]
 
