@@ -381,7 +381,7 @@ class Filter(msgspec.Struct, frozen=True):
             Globs.parse(included) if included else None,
             Globs.parse(excluded) if excluded else None,
             start_time_from_excludes(excluded or ()),
-            _in_nfc(excluded or ()),
+            _nfc_globs(excluded or ()),
         )
 
     @property
@@ -420,7 +420,7 @@ class Filter(msgspec.Struct, frozen=True):
         )
 
 
-def _in_nfc(texts: Sequence[str]) -> Globs | None:
+def _nfc_globs(texts: Sequence[str]) -> Globs | None:
     """Return the NFC form of the non-ASCII globs that are not negated, or None."""
     chosen = [to_nfc(text) for text in texts if not (text.isascii() or text.startswith("!"))]
     with suppress(BadRequestError):  # composing can break a range of bytes in brackets
