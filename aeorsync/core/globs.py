@@ -51,7 +51,7 @@ _SLASH, _STAR, _STARS = b"/", b"*", b"**"
 _ONE_BYTE = b"[^/]"
 _SEGMENT_RUN, _ANYTHING, _SEGMENTS = b"[^/]*", b".*", b"(?:.*/)?"
 
-_FIXED = re.compile(r"(?:/(?:[^*?\[{\\/]|\\[^/])*+(?=/|\Z))+")
+_LITERAL_PREFIX = re.compile(r"(?:/(?:[^*?\[{\\/]|\\[^/])*+(?=/|\Z))+")
 """Matches the leading path segments that contain no wildcard."""
 _SPECIAL = frozenset("\\*?[]{}!")
 _ESCAPE = re.compile(r"\\(.)", re.DOTALL)
@@ -114,7 +114,7 @@ class Glob:
 
 def literal_prefix(text: str) -> str:
     """Return the path that every match of a glob equals or lies below; empty for the root."""
-    found = _FIXED.match(text)
+    found = _LITERAL_PREFIX.match(text)
     return _ESCAPE.sub(r"\1", found[0]) if found else ""
 
 
@@ -125,7 +125,7 @@ def escape(path: str) -> str:
 
 def is_literal_path(text: str) -> bool:
     """Whether a glob has no wildcard. Escaped characters are not wildcards."""
-    return _FIXED.fullmatch(text) is not None
+    return _LITERAL_PREFIX.fullmatch(text) is not None
 
 
 def parse_user_glob(text: str) -> Glob:
