@@ -428,7 +428,7 @@ def _nfc_globs(texts: Sequence[str]) -> Globs | None:
     return None
 
 
-def read_globs(texts: Sequence[str]) -> tuple[str, ...]:
+def validate_peer_globs(texts: Sequence[str]) -> tuple[str, ...]:
     """Validate and return the globs that a user supplied for a peer connection.
 
     A path without a wildcard means the file, or the folder and all its contents.

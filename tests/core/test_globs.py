@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from aeorsync.core.globs import Filter, Glob, Globs, parse_user_glob, read_globs
+from aeorsync.core.globs import Filter, Glob, Globs, parse_user_glob, validate_peer_globs
 from aeorsync.errors import BadRequestError
 
 TABLE = {
@@ -180,21 +180,21 @@ def test_invalid_glob_list_is_rejected(lists: tuple[list[str], list[str]]) -> No
 
 
 def test_a_plain_path_means_the_folder_and_all_that_is_in_it() -> None:
-    assert read_globs(["/docs", "/a/*", r"/a\-b"]) == ("/docs", "/docs/**", "/a/*", r"/a\-b")
-    assert Filter.parse(read_globs(["/"])).passes("/a/b")
+    assert validate_peer_globs(["/docs", "/a/*", r"/a\-b"]) == ("/docs", "/docs/**", "/a/*", r"/a\-b")
+    assert Filter.parse(validate_peer_globs(["/"])).passes("/a/b")
 
 
 @pytest.mark.parametrize(("stated", "folder"), [("/Mine!", "/Mine!"), (r"/a \[1\]", "/a [1]")])
 def test_literal_path_with_special_characters_covers_folder_contents(
     stated: str, folder: str
 ) -> None:
-    assert not Filter.parse(None, read_globs([stated])).passes(f"{folder}/diary")
-    assert read_globs([f"!{stated}"]) == (f"!{stated}",)
+    assert not Filter.parse(None, validate_peer_globs([stated])).passes(f"{folder}/diary")
+    assert validate_peer_globs([f"!{stated}"]) == (f"!{stated}",)
 
 
 def test_error_names_the_glob_that_matches_nothing() -> None:
     with pytest.raises(BadRequestError, match=r"'docs/\*\*': it matches nothing"):
-        read_globs(["/a", "docs/**"])
+        validate_peer_globs(["/a", "docs/**"])
 
 
 PATHS = ["".join(path) for size in range(5) for path in product("ab/", repeat=size)]

@@ -50,7 +50,7 @@ from aeorsync.cluster.feed import (
 from aeorsync.cluster.inline import inline_frames
 from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.core import etags
-from aeorsync.core.globs import Filter, check_match_cost, read_globs
+from aeorsync.core.globs import Filter, check_match_cost, validate_peer_globs
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.merge import Visible, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
@@ -186,7 +186,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
         raise BadRequestError(f"there are more than {limits.MAX_FILTERS} paths")
     is_peer = call.caller.is_peer
     # Nodes send globs that another node has checked already, perhaps by older rules.
-    state = tuple if call.is_from_node else read_globs
+    state = tuple if call.is_from_node else validate_peer_globs
     wanted = Filter.parse(state(request.paths or ()), state(excludes or ()))
     if not (is_peer or call.caller.is_root):
         check_match_cost(

@@ -21,7 +21,7 @@ from aeorsync.cli.output.text import count
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.addresses import expand_address
-from aeorsync.core.globs import read_globs
+from aeorsync.core.globs import validate_peer_globs
 from aeorsync.errors import BadRequestError
 
 EPILOG: Final = """\
@@ -255,7 +255,7 @@ def _read_bandwidth_limit(text: str | None) -> int | str | None:
 def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
     """Return the given globs after a check; older nodes accept globs that match nothing."""
     try:
-        return None if given is None else list(read_globs([glob for glob in given if glob]))
+        return None if given is None else list(validate_peer_globs([glob for glob in given if glob]))
     except BadRequestError as error:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 

@@ -16,7 +16,7 @@ from msgspec import UNSET
 from msgspec.structs import asdict
 
 from aeorsync.core.addresses import parse_address
-from aeorsync.core.globs import Filter, Globs, read_globs
+from aeorsync.core.globs import Filter, Globs, validate_peer_globs
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.start_times import parse_start, to_glob
@@ -457,7 +457,7 @@ def parse_filters(globs: Sequence[str] | None) -> tuple[str, ...] | None:
     """Return checked globs; None and an empty list both mean all paths."""
     if not globs:
         return None
-    read = read_globs(globs)
+    read = validate_peer_globs(globs)
     if max(len(globs), len(read)) > MAX_FILTERS:
         raise BadRequestError(
             f"a link has at most {MAX_FILTERS} filters; a path without any * counts as two"
