@@ -22,12 +22,12 @@ Buffer = bytes | bytearray | memoryview
 HASH_SIZE = 32
 
 _HEX_SIZE = 2 * HASH_SIZE
-_SHORT = 32 * 1024
+_SHORT_CHUNK_SIZE = 32 * 1024
 
 
 def chunk_id(data: Buffer) -> Hash:
     """Return the id of a chunk."""
-    if len(data) <= _SHORT:
+    if len(data) <= _SHORT_CHUNK_SIZE:
         # For short chunks, copying is cheaper than a second call.
         return blake3(b"chunk:" + data).digest()
     return blake3(b"chunk:").update(data).digest()
