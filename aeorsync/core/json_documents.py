@@ -31,7 +31,7 @@ import msgspec
 
 from aeorsync.errors import UNREADABLE, BadRequestError, NotFoundError
 
-ALL = -1
+ALL_LEVELS = -1
 """A depth for `merge_patch` that merges objects on all levels."""
 MAX_LEVELS = 32
 """Maximum nesting of merged objects in a patch. Replacement values may be nested deeper."""
@@ -46,7 +46,7 @@ _skim = msgspec.json.Decoder(msgspec.Raw).decode
 _encode = msgspec.json.Encoder().encode
 
 
-def merge_patch(document: bytes | None, patch: bytes, depth: int = ALL) -> bytes:
+def merge_patch(document: bytes | None, patch: bytes, depth: int = ALL_LEVELS) -> bytes:
     """Return a document after applying a patch.
 
     ``document`` is None where there is none yet. ``depth`` levels of objects are merged; deeper

@@ -26,7 +26,7 @@ from aeorsync.api.web.endpoint import Call, Json, Parameter
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
 from aeorsync.core.auth.access import Access, Op, not_found_error
-from aeorsync.core.json_documents import ALL, check_json, merge_patch
+from aeorsync.core.json_documents import ALL_LEVELS, check_json, merge_patch
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.text import decode_text
@@ -75,7 +75,7 @@ class _OriginalDocument:
 async def apply_merge_patch(call: Call) -> Json[FileReply]:
     """Apply a merge patch."""
     upload = UploadRequest.read(call, call.headers())
-    depth = Query.from_call(call).integer("depth", _MIN_DEPTH, ALL)
+    depth = Query.from_call(call).integer("depth", _MIN_DEPTH, ALL_LEVELS)
     with call.node.limits.budget.new_reservation(call.caller.quota_account) as memory:
         patch = await call.bytes(limits.MAX_PATCH, memory.reserve)
         patch = await bridge.run(_to_utf8_json, patch, "the patch")
@@ -83,7 +83,7 @@ async def apply_merge_patch(call: Call) -> Json[FileReply]:
         async with lock:
             for _ in range(_MAX_ATTEMPTS):
                 try:
-                    return await _try_merge(call, upload, patch, ALL if depth is None else depth)
+                    return await _try_merge(call, upload, patch, ALL_LEVELS if depth is None else depth)
                 except StaleError:
                     continue
     raise StaleError(f"{upload.path} keeps changing; nothing was changed, try again")
