@@ -36,7 +36,7 @@ ALL_LEVELS = -1
 MAX_LEVELS = 32
 """Maximum nesting of merged objects in a patch. Replacement values may be nested deeper."""
 
-_STEP = 1 << 17
+_PIECE_SIZE = 1 << 17
 """Bytes that are parsed at a time, and members that are written at a time."""
 _TRIES = 8
 _OBJECT = re.compile(rb"[ \t\r\n]*\{")
@@ -95,10 +95,10 @@ def _members(text: bytes) -> _Object:
 
 
 def _encode_object(members: _Object) -> bytes:
-    if len(members) <= _STEP:
+    if len(members) <= _PIECE_SIZE:
         return _encode(members)
     rest = iter(members.items())
-    pieces = (_encode(dict(islice(rest, _STEP)))[1:-1] for _ in range(0, len(members), _STEP))
+    pieces = (_encode(dict(islice(rest, _PIECE_SIZE)))[1:-1] for _ in range(0, len(members), _PIECE_SIZE))
     return b"{%s}" % b",".join(pieces)
 
 
@@ -110,14 +110,14 @@ def _split_container(text: bytes) -> Iterator[bytes]:
     longer.
     """
     opening, closing = text[:1], text[-1:]
-    start, reach = 1, _STEP
+    start, reach = 1, _PIECE_SIZE
     while start + reach < len(text):
         cut = _find_separator(text, start, start + reach)
         if cut is None:
             reach *= 4
         else:
             yield opening + text[start:cut] + closing
-            start, reach = cut + 1, _STEP
+            start, reach = cut + 1, _PIECE_SIZE
     yield text if start == 1 else opening + text[start:]
 
 

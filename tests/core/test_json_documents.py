@@ -79,11 +79,11 @@ def test_merge_patch_matches_the_rfc_for_any_parse_step_size(
     tricky = ['a,"}', [1, [2, 3], {"x": "],"}], document, patch]
     old, change = (written({"list": tricky, "a,b": value, "z": 1}) for value in (document, patch))
     whole = results()
-    with mock.patch.object(json_documents, "_STEP", step):
+    with mock.patch.object(json_documents, "_PIECE_SIZE", step):
         assert results() == whole
 
 
-@mock.patch.object(json_documents, "_STEP", 1000)
+@mock.patch.object(json_documents, "_PIECE_SIZE", 1000)
 def test_many_names_are_read_in_steps_between_which_other_threads_run() -> None:
     names = {f"n{at}": [at, at] for at in range(2000)}
     document = json.dumps(names).encode()
