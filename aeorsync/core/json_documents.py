@@ -38,7 +38,7 @@ MAX_LEVELS = 32
 
 _PIECE_SIZE = 1 << 17
 """Bytes that are parsed at a time, and members that are written at a time."""
-_TRIES = 8
+_MAX_SEPARATOR_TRIES = 8
 _OBJECT = re.compile(rb"[ \t\r\n]*\{")
 _Object: TypeAlias = dict[str, msgspec.Raw]
 _decode_object = msgspec.json.Decoder(_Object).decode
@@ -126,7 +126,7 @@ def _find_separator(text: bytes, start: int, near: int) -> int | None:
 
     A member must begin at ``start``.
     """
-    for _ in range(_TRIES):
+    for _ in range(_MAX_SEPARATOR_TRIES):
         near = text.find(b",", near + 1)
         if near < 0:
             break
