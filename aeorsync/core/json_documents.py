@@ -42,7 +42,7 @@ _MAX_SEPARATOR_TRIES = 8
 _OBJECT = re.compile(rb"[ \t\r\n]*\{")
 _Object: TypeAlias = dict[str, msgspec.Raw]
 _decode_object = msgspec.json.Decoder(_Object).decode
-_skim = msgspec.json.Decoder(msgspec.Raw).decode
+_validate_json = msgspec.json.Decoder(msgspec.Raw).decode
 _encode = msgspec.json.Encoder().encode
 
 
@@ -131,7 +131,7 @@ def _find_separator(text: bytes, start: int, near: int) -> int | None:
         if near < 0:
             break
         with suppress(msgspec.DecodeError):
-            _skim(text[:1] + text[start:near] + text[-1:])
+            _validate_json(text[:1] + text[start:near] + text[-1:])
             return near
     return None
 
