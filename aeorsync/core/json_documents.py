@@ -75,8 +75,8 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
         return patch
     if not levels:
         raise BadRequestError(f"the patch has more than {MAX_LEVELS} levels of nested objects")
-    members = _members(document) if document is not None and _is_object(document) else {}
-    for name, value in _members(patch).items():
+    members = _read_members(document) if document is not None and _is_object(document) else {}
+    for name, value in _read_members(patch).items():
         change = bytes(value)
         if change == b"null":
             members.pop(name, None)
@@ -87,7 +87,7 @@ def _merge(document: bytes | None, patch: bytes, depth: int, levels: int) -> byt
     return _encode_object(members)
 
 
-def _members(text: bytes) -> _Object:
+def _read_members(text: bytes) -> _Object:
     members: _Object = {}
     for piece in _split_container(text.strip()):
         members.update(_decode_object(piece))
