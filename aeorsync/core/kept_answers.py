@@ -20,7 +20,7 @@ from nacl.exceptions import CryptoError
 
 from aeorsync.errors import UNREADABLE
 
-LIFE_MS: Final = 86_400_000
+RETENTION_MS: Final = 86_400_000
 """How long a response is stored, unless newer responses evict it."""
 NONCE_SIZE: Final = 12  # bytes
 _CONTEXT: Final = "aeorsync 2026 remembered answer v1"
@@ -80,4 +80,4 @@ class ResponseKey:
             response = _decode(plain)
         except (CryptoError, *UNREADABLE):
             return None
-        return response if abs(now_ms - response.at_ms) <= LIFE_MS else None
+        return response if abs(now_ms - response.at_ms) <= RETENTION_MS else None

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.kept_answers import LIFE_MS, NONCE_SIZE, Answer, ResponseKey
+from aeorsync.core.kept_answers import RETENTION_MS, NONCE_SIZE, Answer, ResponseKey
 
 NOW = 1_700_000_000
 PLACE = ResponseKey.derive(bytes(16), "id")
@@ -28,7 +28,7 @@ def test_long_response_is_stored_compressed() -> None:
 def test_record_is_unreadable_for_other_senders_and_after_expiry() -> None:
     assert ResponseKey.derive(bytes(16), "other").open(RECORD, NOW) is None
     assert ResponseKey.derive(b"x" * 16, "id").open(RECORD, NOW) is None
-    assert PLACE.open(RECORD, NOW + LIFE_MS + 1) is None
+    assert PLACE.open(RECORD, NOW + RETENTION_MS + 1) is None
 
 
 @pytest.mark.parametrize("size", [0, 1, 11, 12, 13, 27, 28, 29, len(RECORD) - 1])

@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.api.web import endpoint
 from aeorsync.api.web.idempotency import IdempotentRequest
-from aeorsync.core.kept_answers import LIFE_MS
+from aeorsync.core.kept_answers import RETENTION_MS
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import REPEAT_HEADER
 from tests.api.asking import problem, put
@@ -153,7 +153,7 @@ def test_invalid_idempotency_key_or_commit_op_is_rejected(still: Browser) -> Non
 @EACH_STORE
 def test_idempotency_key_expires_after_a_day(call: Browser) -> None:
     again(call, "PUT", "/files/a", content=b"one")
-    call.here.wait(LIFE_MS + 60_000)
+    call.here.wait(RETENTION_MS + 60_000)
     assert again(call, "PUT", "/files/a", content=b"two").status_code == 201
     assert call.read("/a") == b"two"
 
