@@ -28,7 +28,7 @@ _NAME_SIZE: Final = 16
 _COMPRESSION_THRESHOLD: Final = 4096
 """Records of at least this size are compressed. Responses to large batches are repetitive."""
 _PLAIN: Final = b"\0"
-_PACKED: Final = b"\1"
+_COMPRESSED: Final = b"\1"
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True):
@@ -67,7 +67,7 @@ class ResponseKey:
         if len(plain) < _COMPRESSION_THRESHOLD:
             data = _PLAIN + plain
         else:
-            data = _PACKED + zstandard.ZstdCompressor(1).compress(plain)
+            data = _COMPRESSED + zstandard.ZstdCompressor(1).compress(plain)
         return nonce + crypto_aead_chacha20poly1305_ietf_encrypt(data, None, nonce, self.key)
 
     def open(self, record: bytes, now_ms: int) -> Answer | None:
@@ -75,7 +75,7 @@ class ResponseKey:
         try:
             nonce, sealed = record[:NONCE_SIZE], record[NONCE_SIZE:]
             data = crypto_aead_chacha20poly1305_ietf_decrypt(sealed, None, nonce, self.key)
-            is_packed = data[:1] == _PACKED
+            is_packed = data[:1] == _COMPRESSED
             plain = zstandard.ZstdDecompressor().decompress(data[1:]) if is_packed else data[1:]
             response = _decode(plain)
         except (CryptoError, *UNREADABLE):
