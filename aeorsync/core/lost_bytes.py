@@ -13,7 +13,7 @@ storage location:
     not respond
 
 Data written to foreign storage does not count as stored. A bucket server that was started without
-its disk accepts every write, and shows none of them once the disk is back (`is_kept`).
+its disk accepts every write, and shows none of them once the disk is back (`retains_writes`).
 
 Only the storage itself can report data as missing. A missing response, or a response from an
 intermediary, raises an error before this module is consulted (`storage.shared.bucket`,
@@ -55,7 +55,7 @@ def is_lost(ownership: StorageOwnership) -> bool:
     return ownership in {StorageOwnership.OURS, StorageOwnership.COPIED}
 
 
-def is_kept(ownership: StorageOwnership) -> bool:
+def retains_writes(ownership: StorageOwnership) -> bool:
     """Whether data that the storage has just accepted will be found there later."""
     return ownership in {StorageOwnership.OURS, StorageOwnership.COPIED}
 

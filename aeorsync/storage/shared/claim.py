@@ -34,7 +34,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_garbage, is_kept
+from aeorsync.core.lost_bytes import StorageOwnership, determine_ownership, is_garbage, retains_writes
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
@@ -140,7 +140,7 @@ class Claim:
         """
         if _CLAIMED.read(self._store) is None:
             return
-        if not is_kept(self.look()):
+        if not retains_writes(self.look()):
             raise self.wrong_bucket_error()
 
     def wrong_bucket_error(self) -> UnavailableError:
