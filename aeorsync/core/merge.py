@@ -55,7 +55,7 @@ def maximal_versions(versions: Mapping[Dot, Version]) -> tuple[Version, ...]:
     )
 
 
-class Visible(msgspec.Struct, frozen=True, gc=False):
+class VisibleVersions(msgspec.Struct, frozen=True, gc=False):
     """The version of an entry that readers see, and the versions that conflict with it."""
 
     winner: Version  # the version served at the path; it may be a deletion
@@ -82,10 +82,10 @@ class Visible(msgspec.Struct, frozen=True, gc=False):
         return "ConcurrentModify" if knew_something and is_edited else "ConcurrentCreate"
 
 
-def visible_versions(entry: Entry) -> Visible:
+def visible_versions(entry: Entry) -> VisibleVersions:
     """Return the winning and conflicting versions. See the module docstring for rules."""
     if len(entry.versions) == 1:
-        return Visible(entry.versions[0])
+        return VisibleVersions(entry.versions[0])
     ranked = sorted(entry.versions, key=_rank, reverse=True)
     # Drop overruled versions before duplicates, because only one of two versions with the same
     # state may be overruled. Only a strictly higher stamp overrules, so there are no cycles and at
@@ -101,7 +101,7 @@ def visible_versions(entry: Entry) -> Visible:
     # This rule ignores stamps, so it runs last and considers only the remaining versions.
     if any(map(_has_content, remaining)):
         remaining = [version for version in remaining if not _is_new_and_empty(version)]
-    return Visible(remaining[0], tuple(remaining[1:]))
+    return VisibleVersions(remaining[0], tuple(remaining[1:]))
 
 
 def _has_content(version: Version) -> bool:

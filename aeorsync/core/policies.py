@@ -26,7 +26,7 @@ import msgspec
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.labels import MAX_LABEL, is_label
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, TreePath, parent, parse
 from aeorsync.core.protection import store_of, to_nfc
 from aeorsync.errors import BadRequestError
@@ -79,9 +79,9 @@ class PathPolicy(msgspec.Struct, frozen=True):
         """Whether a user has to resolve concurrent versions."""
         return self.conflicts == "keep"
 
-    def apply_conflict_policy(self, visible: Visible) -> Visible:
+    def apply_conflict_policy(self, visible: VisibleVersions) -> VisibleVersions:
         """Return the visible versions, without conflicts that need no manual resolution."""
-        return visible if self.needs_manual_resolution or not visible.losers else Visible(visible.winner)
+        return visible if self.needs_manual_resolution or not visible.losers else VisibleVersions(visible.winner)
 
 
 def has_writer(writers: Iterable[int], gone: AbstractSet[int]) -> bool:

@@ -10,7 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from aeorsync.core import hlc
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.core.tree.diff import diff
@@ -47,7 +47,7 @@ class Conflict(msgspec.Struct, frozen=True):
 
     path: TreePath
     entry: Entry
-    sight: Visible
+    sight: VisibleVersions
     # Two nodes created a file and a folder with the same name. Both are kept until one is renamed
     # or deleted.
     is_file_and_folder: bool
@@ -139,7 +139,7 @@ class Repository(PlainRepository):
             is_both = visible.winner.kind != Kind.DIRECTORY and view.is_folder(path)
         return Conflict(path, entry, visible, is_both) if visible.losers or is_both else None
 
-    def shown(self, path: TreePath, sight: Visible) -> Visible:
+    def shown(self, path: TreePath, sight: VisibleVersions) -> VisibleVersions:
         """Return the visible versions of a path, omitting those that need no resolution."""
         return self.policies.at(path).apply_conflict_policy(sight) if sight.losers else sight
 

@@ -52,7 +52,7 @@ from aeorsync.cluster.links.versionless import StatesRequest
 from aeorsync.core import etags
 from aeorsync.core.globs import Filter, check_match_cost, validate_peer_globs
 from aeorsync.core.hashing import HASH_SIZE
-from aeorsync.core.merge import Visible, is_same_state, visible_versions
+from aeorsync.core.merge import VisibleVersions, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.replication.cursors import (
     Cursor,
@@ -492,7 +492,7 @@ class DiffPage:
             self._count_change(path)
             self._add_live(path, entry, visible, is_new=now != had)
 
-    def _shown(self, path: TreePath, entry: Entry) -> Visible:
+    def _shown(self, path: TreePath, entry: Entry) -> VisibleVersions:
         return self._repository.shown(path, visible_versions(entry))
 
     @property
@@ -530,7 +530,7 @@ class DiffPage:
             case Kind.DIRECTORY:
                 return self._changes.directories_deleted
 
-    def _add_live(self, path: TreePath, entry: Entry, visible: Visible, *, is_new: bool) -> None:
+    def _add_live(self, path: TreePath, entry: Entry, visible: VisibleVersions, *, is_new: bool) -> None:
         changes = self._changes
         match Kind(visible.winner.kind):
             case Kind.FILE:
@@ -543,7 +543,7 @@ class DiffPage:
                 # A folder has no content, so it changes only by versions in conflict with it.
                 changes.directories_added.append(self._folder(path, entry, visible))
 
-    def _file(self, path: TreePath, entry: Entry, visible: Visible) -> FileAdded:
+    def _file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
         version = visible.winner
         names = []
         for _, name, size in self._repository.references(version.content):
@@ -574,7 +574,7 @@ class DiffPage:
             losers=self._losers(path, entry, visible),
         )
 
-    def _link(self, path: TreePath, entry: Entry, visible: Visible) -> LinkAdded:
+    def _link(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> LinkAdded:
         version = visible.winner
         return LinkAdded(
             path=path,
@@ -589,7 +589,7 @@ class DiffPage:
             losers=self._losers(path, entry, visible),
         )
 
-    def _folder(self, path: TreePath, entry: Entry, visible: Visible) -> FolderAdded:
+    def _folder(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FolderAdded:
         return FolderAdded(
             path=path,
             mtime_ns=visible.winner.mtime,
@@ -598,13 +598,13 @@ class DiffPage:
             losers=self._losers(path, entry, visible),
         )
 
-    def _base(self, path: TreePath, entry: Entry, visible: Visible) -> str | None:
+    def _base(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> str | None:
         """Return the ETag that covers the winner but not its losers; None without losers."""
         if not visible.losers:
             return None
         return self._etag_of(path, entry, lambda it: it not in visible.losers)
 
-    def _losers(self, path: TreePath, entry: Entry, visible: Visible) -> list[Loser]:
+    def _losers(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> list[Loser]:
         return [self._loser(path, entry, version) for version in visible.losers]
 
     def _loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:

@@ -37,7 +37,7 @@ from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError, MethodError
 from aeorsync.core.auth.access import Op
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.restored import RESTORED
 from aeorsync.core.versions import Kind, clamp_mtime
@@ -118,7 +118,7 @@ def make_copy_real(call: Call, draft: Draft, path: TreePath) -> None:
         copy.make_real(draft, call.caller.access)
 
 
-def check_conditions(call: Call, path: TreePath, visible: Visible | None) -> None:
+def check_conditions(call: Call, path: TreePath, visible: VisibleVersions | None) -> None:
     """Reject a change whose conditional headers do not match the current entry.
 
     No condition matches an entry that is hidden from the key, because an ETag would confirm a
@@ -198,7 +198,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
     return path, Conditions(base=base, states_again=states_again)
 
 
-def _names_etag(headers: Headers, tags: Container[str], there: Visible | None) -> bool:
+def _names_etag(headers: Headers, tags: Container[str], there: VisibleVersions | None) -> bool:
     """Whether a request is conditional on a specific ETag. ``tags`` are those in If."""
     if headers.get(b"if-match", b"*").strip() != b"*":
         return True
@@ -266,7 +266,7 @@ async def delete(call: Call) -> Response:
 
     def operation(draft: Draft) -> None:
         copy = find_copy(call.node.repository, draft, path, access)
-        check_conditions(call, home, draft.live(home) if copy is None else Visible(copy.version))
+        check_conditions(call, home, draft.live(home) if copy is None else VisibleVersions(copy.version))
         require_all_levels(call, draft, path)
         if copy is None:
             run_or_deny(call, path, remove, draft)

@@ -35,7 +35,7 @@ from aeorsync.api.files.changes import snapshot_before_delete
 from aeorsync.api.request.credentials import is_forwarded
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core.auth.access import Op, not_found_error
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath, from_key, is_inside, to_key
 from aeorsync.core.versions import Entry, Kind
 from aeorsync.errors import BadRequestError, DeniedError, PreconditionError
@@ -201,7 +201,7 @@ class _Transfer:
         conflict_copy = find_copy(call.node.repository, draft, self.path, access)
         source, content = draft.live(self.path), draft.live(self.home)
         if conflict_copy is not None:
-            source = content = Visible(conflict_copy.version)
+            source = content = VisibleVersions(conflict_copy.version)
         kind = Kind.DIRECTORY if source is None else source.winner.kind
         is_there = is_taken(draft, self.to, access, kind)
         if is_there and not self.replaces:

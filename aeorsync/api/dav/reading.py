@@ -28,7 +28,7 @@ from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, Headers
 from aeorsync.api.web.endpoint import Call, Routes
 from aeorsync.core.auth.access import Op
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.storage.records.dav_reads import Read
 from aeorsync.storage.tree.views import View
@@ -123,7 +123,7 @@ def _find(call: Call, view: View, path: TreePath) -> ResolvedEntry:
     copy = find_copy(call.node.repository, view, path, access)
     if copy is None or not (access.may(path, Op.READ) and access.may(copy.original, Op.READ)):
         return resolve.resolve_entry(view, path, access=access)
-    return ResolvedEntry(path, path, None, Visible(copy.version))
+    return ResolvedEntry(path, path, None, VisibleVersions(copy.version))
 
 
 def _without_dates(headers: Headers) -> Headers:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from aeorsync.api.request.permissions import has_visible_entry
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import TreePath, resolve_link, to_key
 from aeorsync.core.versions import Entry, Kind
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -22,7 +22,7 @@ class ResolvedEntry:
     requested_path: TreePath
     path: TreePath  # differs from the requested path only if a symlink was followed
     entry: Entry | None  # None for an implicit folder
-    visible: Visible | None
+    visible: VisibleVersions | None
 
     @property
     def kind(self) -> Kind:

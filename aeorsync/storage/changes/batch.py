@@ -19,7 +19,7 @@ from dataclasses import dataclass
 import msgspec
 
 from aeorsync.core.auth.access import Access, Op, not_found_error
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
@@ -262,7 +262,7 @@ def _put(
 # Versions that a base does not cover
 
 
-def _refuse_unseen(batch: Batch, old: Visible | None, base: Vector | None, path: TreePath) -> None:
+def _refuse_unseen(batch: Batch, old: VisibleVersions | None, base: Vector | None, path: TreePath) -> None:
     """If ``refuses`` is set, reject a base that covers none of the visible versions."""
     if not batch.refuses or base is None or old is None:
         return

@@ -10,7 +10,7 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.errors import BadRequestError, PreconditionError
@@ -60,7 +60,7 @@ def check(draft: Draft, path: TreePath, conditions: Conditions) -> Entry | None:
 
 
 def find_matching_version(
-    entry: Entry | None, old: Visible | None, base: Vector | None, says: Callable[[Version], bool]
+    entry: Entry | None, old: VisibleVersions | None, base: Vector | None, says: Callable[[Version], bool]
 ) -> Version | None:
     """Return the existing version with the state that a client writes, or None.
 

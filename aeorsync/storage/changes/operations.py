@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from aeorsync.core import modes
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
 from aeorsync.core.undeleting import series_start
 from aeorsync.core.versions import NO_BYTES, Content, Entry, Kind, Vector, Version, decode_entry
@@ -189,7 +189,7 @@ def _identity_of(
     return identity.new_identity(draft, path) if is_other else previous.created
 
 
-def _refuse_folder(draft: Draft, path: TreePath, old: Visible | None) -> None:
+def _refuse_folder(draft: Draft, path: TreePath, old: VisibleVersions | None) -> None:
     if draft.has_inside(to_key(path)) if old is None else old.winner.kind == Kind.DIRECTORY:
         raise ConflictError(f"{path} is a folder")
 
@@ -246,7 +246,7 @@ def delete(
     return _kind(visible)
 
 
-def _kind(visible: Visible | None) -> Kind:
+def _kind(visible: VisibleVersions | None) -> Kind:
     """Return the kind of a path. A path without an entry is an implicit folder."""
     return Kind.DIRECTORY if visible is None else Kind(visible.winner.kind)
 
@@ -391,7 +391,7 @@ def copy_as(
 
 def _read_copy_source(
     draft: Draft, path: TreePath, access: Access
-) -> tuple[Visible | None, list[TreePath]]:
+) -> tuple[VisibleVersions | None, list[TreePath]]:
     """Return the entry at a path and the paths below it that the client may copy."""
     visible = draft.live(path)
     inside = permitted_paths(draft.inside(path), access, Op.READ)

@@ -12,7 +12,7 @@ from itertools import islice
 import msgspec
 
 from aeorsync.core import dots, hlc
-from aeorsync.core.merge import Visible, join, maximal_versions, visible_versions
+from aeorsync.core.merge import VisibleVersions, join, maximal_versions, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
@@ -204,7 +204,7 @@ class Draft:
         entry = self._read[key] = None if data is None else decode_entry(data)
         return entry
 
-    def live(self, path: TreePath) -> Visible | None:
+    def live(self, path: TreePath) -> VisibleVersions | None:
         """Return the versions that readers will see at a path; None unless it is live."""
         return live_versions(self.entry(to_key(path)))
 
@@ -603,7 +603,7 @@ class ConflictMarks:
         self._above_new: set[bytes] = set()
         self._above_gone: set[bytes] = set()
 
-    def note(self, key: bytes, was: Visible | None, now: Visible, *, is_merged: bool) -> None:
+    def note(self, key: bytes, was: VisibleVersions | None, now: VisibleVersions, *, is_merged: bool) -> None:
         """Check a path that the commit changes, and its ancestors where needed.
 
         ``is_merged`` means that the change came from a peer, which may not have seen this node's
@@ -630,7 +630,7 @@ class ConflictMarks:
                 self.found[above] = self._is_contested(above, sight)
             above = above.rpartition(b"\0")[0]
 
-    def _is_contested(self, key: bytes, sight: Visible) -> bool:
+    def _is_contested(self, key: bytes, sight: VisibleVersions) -> bool:
         if not sight.is_live or sight.losers:
             return sight.is_live
         # A fork records a deletion as a live entry (`GONE`), which may have others inside.

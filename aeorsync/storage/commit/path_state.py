@@ -2,7 +2,7 @@
 
 import msgspec
 
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.versions import NO_CONTENT, Content, Entry, Kind, Version
 
 
@@ -43,17 +43,17 @@ def state_of(version: Version, **changes: object) -> State:
     return msgspec.structs.replace(state, **changes) if changes else state
 
 
-def live_versions(entry: Entry | None) -> Visible | None:
+def live_versions(entry: Entry | None) -> VisibleVersions | None:
     """Return the versions of an entry that readers see; None unless it is live."""
     visible = None if entry is None else visible_versions(entry)
     return visible if visible is not None and visible.is_live else None
 
 
-def kind_of(visible: Visible | None) -> int:
+def kind_of(visible: VisibleVersions | None) -> int:
     """Return the `Kind` that readers see; 0 for nothing."""
     return visible.winner.kind if visible is not None and visible.is_live else 0
 
 
-def is_leaf(visible: Visible | None) -> bool:
+def is_leaf(visible: VisibleVersions | None) -> bool:
     """Whether the live version at a path is a file or a symlink."""
     return visible is not None and visible.winner.kind != Kind.DIRECTORY

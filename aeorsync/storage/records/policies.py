@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, ancestors, join, name
 from aeorsync.core.policies import (
     NEWEST,
@@ -183,7 +183,7 @@ class Policies:
         with self._repository.view() as view:
             return _table_of(view, found.values())
 
-    def _read(self, sight: Visible) -> Policy | None:
+    def _read(self, sight: VisibleVersions) -> Policy | None:
         """Return the policy in a record; None if it cannot be read."""
         return read_record(self._repository, sight.winner.content, parse_policy)
 

@@ -20,7 +20,7 @@ from aeorsync.core import paths, scratch_names
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.public_links import GONE, PublicLink, digest
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import UNREADABLE, BadRequestError, EndedError, TooLargeError
@@ -240,7 +240,7 @@ def is_withheld(view: View, shared: str, path: TreePath, version: Version | None
     return scratch_names.is_in_trash(below) or is_private_part(view, path, version)
 
 
-def is_shared_item(link: PublicLink, sight: Visible | None) -> bool:
+def is_shared_item(link: PublicLink, sight: VisibleVersions | None) -> bool:
     """Whether the item at a link's path is the shared item and not a later replacement.
 
     ``sight`` is None for a folder without an entry, and for a path that does not exist.

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import SYSTEM, TreePath, join, name
 from aeorsync.errors import UNREADABLE, BadRequestError, ConflictError
 from aeorsync.storage.commit.draft import Draft
@@ -171,7 +171,7 @@ class Roles:
         }
         return {node: role for node, role in roles.items() if role != PLAIN}
 
-    def _read(self, sight: Visible | None) -> RoleSettings | None:
+    def _read(self, sight: VisibleVersions | None) -> RoleSettings | None:
         """Return the settings in a record, or None if it is missing or unreadable.
 
         There are few possible contents, so the hash is usually sufficient, even if the content is

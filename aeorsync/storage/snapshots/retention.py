@@ -11,7 +11,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from aeorsync.core.merge import Visible
+from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.core.versions import Kind
 from aeorsync.errors import UNREADABLE, AeorError, DeniedError
@@ -57,7 +57,7 @@ class Lifecycle(msgspec.Struct, frozen=True):
 DEFAULT: Final = Lifecycle()
 
 
-def _read(repository: Repository, sight: Visible | None) -> Lifecycle:
+def _read(repository: Repository, sight: VisibleVersions | None) -> Lifecycle:
     """Decode the rules stored at `RECORD`; return `DEFAULT` if missing or unreadable."""
     if sight is None or sight.winner.kind != Kind.FILE or sight.winner.content.size > _MAX_SIZE:
         return DEFAULT

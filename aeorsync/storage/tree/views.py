@@ -15,7 +15,7 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.merkle import EditResult
@@ -163,7 +163,7 @@ class Child(msgspec.Struct, frozen=True):
     path: TreePath
     # Its entry; None for a folder that exists only because it has contents.
     entry: Entry | None = None
-    sight: Visible | None = None  # the visible versions of the entry; None without an entry
+    sight: VisibleVersions | None = None  # the visible versions of the entry; None without an entry
 
     @property
     def version(self) -> Version | None:
@@ -229,7 +229,7 @@ class View:
             data = merkle.get(self.head.graves, self._read, key)
         return None if data is None else decode_entry(data)
 
-    def sight(self, path: TreePath) -> Visible | None:
+    def sight(self, path: TreePath) -> VisibleVersions | None:
         """Return the visible versions at a path; None unless it is live."""
         data = self.live_data(to_key(path))
         return None if data is None else visible_versions(decode_entry(data))

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from aeorsync.core.merge import Visible, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Entry, Kind, decode_entry
 from aeorsync.storage.commit.past import parse, past_versions
@@ -29,7 +29,7 @@ def check(run: "Small") -> None:
     held = set().union(*(node.past.held for node in staying))
     roots = {node.disk.head().root for node in staying}
     require(len(roots) <= 1, f"{len(roots)} different trees")
-    looked_at: dict[tuple[bytes, bytes], dict[bytes, Visible]] = {}
+    looked_at: dict[tuple[bytes, bytes], dict[bytes, VisibleVersions]] = {}
     for node in staying:
         entries = node.entries()
         # Equal trees are right or wrong together; that each has all of it was seen just now.
@@ -98,7 +98,7 @@ def _check_files(run: "Small", node: Node, entries: dict[bytes, Entry]) -> None:
                 node.history.check_bytes(version, data)
 
 
-def _check_feed(node: Node, sights: dict[bytes, Visible]) -> None:
+def _check_feed(node: Node, sights: dict[bytes, VisibleVersions]) -> None:
     """Who followed the feed from its beginning knows what is there."""
     told: dict[bytes, int] = {}
     for seq, change in enumerate(node.disk.changes(0, 1 << 30), 1):
@@ -112,7 +112,7 @@ def _check_feed(node: Node, sights: dict[bytes, Visible]) -> None:
     )
 
 
-def _check_conflicts(node: Node, sights: dict[bytes, Visible]) -> None:
+def _check_conflicts(node: Node, sights: dict[bytes, VisibleVersions]) -> None:
     """The list of conflicts is neither too long nor too short."""
     lives = sorted(key for key, sight in sights.items() if sight.is_live)
     policies = node.repository.policies.table

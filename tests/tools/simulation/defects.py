@@ -145,7 +145,7 @@ DEFECTS: dict[str, Defect] = {
     "leaves with what only it has": _patched(Handover, "complete", _complete_at_once),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",
-        lambda entry: merge.Visible(merge.visible_versions(entry).winner),
+        lambda entry: merge.VisibleVersions(merge.visible_versions(entry).winner),
     ),
 }
 
