@@ -287,7 +287,7 @@ def _edited_from(newer: Version, older: Version) -> bool:
     return not older.deleted and newer.base != b"" and newer.base == older.content.hash
 
 
-def fresh_versions(ours: Entry | None, theirs: Entry) -> Sequence[Version]:
+def new_versions(ours: Entry | None, theirs: Entry) -> Sequence[Version]:
     """Return the versions of ``theirs`` that are neither in ``ours`` nor ancestors of ours.
 
     A version that shares its dot with one of ours but differs from it counts as new. This happens

@@ -13,7 +13,7 @@ from aeorsync.cluster.feed import NO_FILTER, contents_of, is_wanted
 from aeorsync.cluster.pull.fetch import MIN_SIZE, FailedFiles
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import fresh_versions, visible_versions
+from aeorsync.core.merge import new_versions, visible_versions
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows_all_versions
 from aeorsync.core.start_times import is_older
@@ -183,7 +183,7 @@ def _read_item(
     start_ms = None if is_system_key(key) else wanted.start_ms
     if ours is None and start_ms is not None and is_older(entry, start_ms):
         return None
-    fresh = fresh_versions(ours, entry)
+    fresh = new_versions(ours, entry)
     if not fresh or (ours is None and is_tombstone(entry) and knows_all_versions(known, entry)):
         # Do not re-add a tombstone that all members acknowledged and this node then dropped.
         return None
