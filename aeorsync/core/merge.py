@@ -247,10 +247,10 @@ def _has_same_content_and_metadata(a: Version, b: Version) -> bool:
 
 def _overrules(newer: Version, older: Version) -> bool:
     """Whether ``newer`` replaces ``older`` without a conflict, though its vector lacks it."""
-    return _edited_from(newer, older) or _began_after(newer, older)
+    return _edited_from(newer, older) or _is_new_after_deletion(newer, older)
 
 
-def _began_after(newer: Version, older: Version) -> bool:
+def _is_new_after_deletion(newer: Version, older: Version) -> bool:
     """Whether ``newer`` is a new file and ``older`` is an unrelated deletion.
 
     Usually the node that wrote ``newer`` had seen the deletion and has since dropped its tombstone
