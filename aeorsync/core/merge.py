@@ -247,7 +247,7 @@ def _has_same_content_and_metadata(a: Version, b: Version) -> bool:
 
 def _overrules(newer: Version, older: Version) -> bool:
     """Whether ``newer`` replaces ``older`` without a conflict, though its vector lacks it."""
-    return _edited_from(newer, older) or _is_new_after_deletion(newer, older)
+    return _was_edited_from(newer, older) or _is_new_after_deletion(newer, older)
 
 
 def _is_new_after_deletion(newer: Version, older: Version) -> bool:
@@ -276,7 +276,7 @@ def _are_disjoint(one: Vector, other: Vector) -> bool:
     )
 
 
-def _edited_from(newer: Version, older: Version) -> bool:
+def _was_edited_from(newer: Version, older: Version) -> bool:
     """Whether ``newer`` was made from exactly the state that ``older`` left.
 
     For a deletion the whole state is compared, not only the content, because a deletion records
