@@ -19,7 +19,7 @@ import stat
 from functools import lru_cache
 from typing import Final
 
-READ: Final = 0o044
+READ_BITS: Final = 0o044
 PLAIN: Final = 0o644
 RUN: Final = 0o755
 REOPENED: Final = 0o1000
@@ -32,7 +32,7 @@ _MAX_TYPE: Final = 255 - _SIZE
 
 def closed_by(mode: int) -> int:
     """Return the read bits of group and others that ``mode`` lacks."""
-    return READ & ~mode
+    return READ_BITS & ~mode
 
 
 def restrict_mode(mode: int, closed: int) -> int:

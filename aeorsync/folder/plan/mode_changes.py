@@ -6,7 +6,7 @@ not compare them, and they are considered only where it finds both sides equal.
 
 from msgspec.structs import replace
 
-from aeorsync.core.modes import READ
+from aeorsync.core.modes import READ_BITS
 from aeorsync.core.reconcile import Base, Decision, Direction, Verb
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import LocalChange, SyncedState
@@ -55,6 +55,6 @@ def keep_mode(
     if change is None or change.fingerprint is None or not change.has_new_mode:
         return replace(new_state, permissions=previous.permissions)
     accepted = Permissions(
-        previous.permissions.shared, READ
+        previous.permissions.shared, READ_BITS
     )  # recording reduces it to the disk's bits
     return replace(new_state, fingerprint=change.fingerprint, permissions=accepted, is_racy=False)
