@@ -20,7 +20,7 @@ from functools import lru_cache
 from typing import Final
 
 READ_BITS: Final = 0o044
-PLAIN: Final = 0o644
+DEFAULT_MODE: Final = 0o644
 RUN: Final = 0o755
 REOPENED: Final = 0o1000
 """The mark of a reopened file in the mode of a private folder's seal. Older clients drop it."""
@@ -59,7 +59,7 @@ def closed(stored_type: str) -> int:
 @lru_cache  # called for each row of a listing, mostly with equal arguments
 def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return restrict_mode(RUN if is_executable else PLAIN, closed(stored_type))
+    return restrict_mode(RUN if is_executable else DEFAULT_MODE, closed(stored_type))
 
 
 @lru_cache
@@ -88,4 +88,4 @@ def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
 
 def _with_mode_mark(stored_type: str, closed_to: int) -> str:
     kind = media_type(stored_type)
-    return f"{kind if len(kind) <= _MAX_TYPE else ''}{_MARK}{PLAIN & ~closed_to:o}"
+    return f"{kind if len(kind) <= _MAX_TYPE else ''}{_MARK}{DEFAULT_MODE & ~closed_to:o}"

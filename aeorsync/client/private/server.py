@@ -330,7 +330,7 @@ class PrivateServer:
             except ForgedError as error:
                 flaw = error.message
         return _DecryptedVersion(
-            Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.PLAIN, ""), [], flaw
+            Seal("file", inner, [], 0, _EMPTY_CONTENT_HASH, b"", 0, modes.DEFAULT_MODE, ""), [], flaw
         )
 
     def _decrypt_entry(
@@ -559,12 +559,12 @@ class PrivateServer:
                 f"{one.path}: a commit to a private folder must include the file's size and hash"
             )
         # As on a node, restricted permissions persist, and the executable bit is optional.
-        old_mode = base.mode or modes.PLAIN
+        old_mode = base.mode or modes.DEFAULT_MODE
         is_executable = bool(old_mode & 0o100) if one.executable is None else one.executable
         restricted_bits = parse_closed(one.mode) | (
             0 if one.exact_mode else modes.closed_by(old_mode)
         )
-        mode = modes.restrict_mode(modes.RUN if is_executable else modes.PLAIN, restricted_bits)
+        mode = modes.restrict_mode(modes.RUN if is_executable else modes.DEFAULT_MODE, restricted_bits)
         if not restricted_bits and (one.exact_mode or old_mode & modes.REOPENED):
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))

@@ -5,7 +5,7 @@ from functools import cache
 
 import msgspec
 
-from aeorsync.core.modes import PLAIN, RUN
+from aeorsync.core.modes import DEFAULT_MODE, RUN
 from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     StaleError,
@@ -139,7 +139,7 @@ def commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
         base=upload.base,
         mtime_ns=upload.fingerprint.mtime_ns,
         executable=None if mode is None else upload.fingerprint.executable,
-        mode=_print_closed(upload.restricted_bits(PLAIN if mode is None else mode)),
+        mode=_print_closed(upload.restricted_bits(DEFAULT_MODE if mode is None else mode)),
         exact_mode=upload.widens_access,
     )
 
