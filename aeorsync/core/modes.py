@@ -21,7 +21,7 @@ from typing import Final
 
 READ_BITS: Final = 0o044
 DEFAULT_MODE: Final = 0o644
-RUN: Final = 0o755
+EXECUTABLE_MODE: Final = 0o755
 REOPENED: Final = 0o1000
 """The mark of a reopened file in the mode of a private folder's seal. Older clients drop it."""
 _MARK: Final = ";mode="
@@ -59,7 +59,7 @@ def closed(stored_type: str) -> int:
 @lru_cache  # called for each row of a listing, mostly with equal arguments
 def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return restrict_mode(RUN if is_executable else DEFAULT_MODE, closed(stored_type))
+    return restrict_mode(EXECUTABLE_MODE if is_executable else DEFAULT_MODE, closed(stored_type))
 
 
 @lru_cache

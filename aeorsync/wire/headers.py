@@ -211,7 +211,7 @@ def _mode(text: str) -> int:
 
 def print_mode(*, is_executable: bool, closed: int = 0) -> str:
     """Return the mode of a file, or of a folder, which is executable."""
-    return f"{modes.restrict_mode(modes.RUN if is_executable else modes.DEFAULT_MODE, closed):o}"
+    return f"{modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, closed):o}"
 
 
 def print_path(path: str) -> str:

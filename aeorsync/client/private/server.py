@@ -564,7 +564,7 @@ class PrivateServer:
         restricted_bits = parse_closed(one.mode) | (
             0 if one.exact_mode else modes.closed_by(old_mode)
         )
-        mode = modes.restrict_mode(modes.RUN if is_executable else modes.DEFAULT_MODE, restricted_bits)
+        mode = modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, restricted_bits)
         if not restricted_bits and (one.exact_mode or old_mode & modes.REOPENED):
             mode |= modes.REOPENED
         ids = parse_ids(one.chunk_ids) or list(map(parse_hash, one.chunk_hashes or one.chunks))

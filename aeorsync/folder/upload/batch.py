@@ -5,7 +5,7 @@ from functools import cache
 
 import msgspec
 
-from aeorsync.core.modes import DEFAULT_MODE, RUN
+from aeorsync.core.modes import DEFAULT_MODE, EXECUTABLE_MODE
 from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     StaleError,
@@ -94,7 +94,7 @@ def build_request(
         match fingerprint.kind:
             case Kind.DIRECTORY:
                 mode = print_mode(
-                    is_executable=True, closed=upload.restricted_bits(bits.get(upload.path, RUN))
+                    is_executable=True, closed=upload.restricted_bits(bits.get(upload.path, EXECUTABLE_MODE))
                 )
                 folders.append(CommitFolder(path=path, mode=mode))
             case Kind.SYMLINK:
