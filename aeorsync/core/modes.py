@@ -30,7 +30,7 @@ _FORM: Final = re.compile(r"6[04][04]\Z")
 _MAX_TYPE: Final = 255 - _SIZE
 
 
-def closed_by(mode: int) -> int:
+def missing_read_bits(mode: int) -> int:
     """Return the read bits of group and others that ``mode`` lacks."""
     return READ_BITS & ~mode
 
@@ -53,7 +53,7 @@ def has_mark(stored_type: str) -> bool:
 
 def closed(stored_type: str) -> int:
     """Return the closed bits in the stored media type of a version."""
-    return closed_by(int(stored_type[-3:], 8)) if has_mark(stored_type) else 0
+    return missing_read_bits(int(stored_type[-3:], 8)) if has_mark(stored_type) else 0
 
 
 @lru_cache  # called for each row of a listing, mostly with equal arguments

@@ -200,7 +200,7 @@ def parse_mode(text: str) -> bool:
 @lru_cache  # a commit has thousands of modes, nearly all equal
 def parse_closed(text: str) -> int:
     """Return the classes of users to which an octal mode denies reading (`core.modes`)."""
-    return modes.closed_by(_mode(text))
+    return modes.missing_read_bits(_mode(text))
 
 
 def _mode(text: str) -> int:

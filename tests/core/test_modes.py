@@ -17,7 +17,7 @@ from aeorsync.core import modes
     ],
 )
 def test_copy_is_no_more_readable_than_the_original(mode: int, kept: str, copy: int) -> None:
-    closed = modes.closed_by(mode)
+    closed = modes.missing_read_bits(mode)
     assert modes.close("text/plain", closed) == kept
     assert modes.media_type(kept) == "text/plain"
     assert modes.closed(kept) == closed

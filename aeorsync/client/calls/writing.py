@@ -30,7 +30,7 @@ from aeorsync.client.calls.syncing import SyncCalls
 from aeorsync.client.calls.uploading import ChunkBatcher, Upload, pack_all
 from aeorsync.client.model import Written
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.modes import closed_by
+from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
 from aeorsync.moved import add_released_names
@@ -86,7 +86,7 @@ class WriteOptions:
             self,
             mtime_ns=facts.st_mtime_ns if self.mtime_ns is None else self.mtime_ns,
             executable=is_executable if self.executable is None else self.executable,
-            closed=closed_by(facts.st_mode),
+            closed=missing_read_bits(facts.st_mode),
         )
 
     def fields(self) -> dict[str, str]:

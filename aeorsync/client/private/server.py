@@ -562,7 +562,7 @@ class PrivateServer:
         old_mode = base.mode or modes.DEFAULT_MODE
         is_executable = bool(old_mode & 0o100) if one.executable is None else one.executable
         restricted_bits = parse_closed(one.mode) | (
-            0 if one.exact_mode else modes.closed_by(old_mode)
+            0 if one.exact_mode else modes.missing_read_bits(old_mode)
         )
         mode = modes.restrict_mode(modes.EXECUTABLE_MODE if is_executable else modes.DEFAULT_MODE, restricted_bits)
         if not restricted_bits and (one.exact_mode or old_mode & modes.REOPENED):

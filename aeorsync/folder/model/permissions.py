@@ -20,7 +20,7 @@ only if someone has widened the shared permissions, and never beyond the umask.
 
 import msgspec
 
-from aeorsync.core.modes import closed_by
+from aeorsync.core.modes import missing_read_bits
 
 
 class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -37,7 +37,7 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     def is_changed(self, mode: int) -> bool:
         """Whether the current ``mode`` of the local copy differs from the recorded permissions."""
-        return self.local is not None and closed_by(mode) != self.local
+        return self.local is not None and missing_read_bits(mode) != self.local
 
     def confirmed_on_disk(self, mode: int, allowed: int) -> "Permissions":
         """Return the permissions to record for a local copy that has ``mode``.
@@ -47,13 +47,13 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
         restriction that only the user applied is not recorded either, so that it is still
         uploaded.
         """
-        expected = self.shared | (closed_by(allowed) if self.local is None else self.local)
-        return Permissions(self.shared, expected & closed_by(mode))
+        expected = self.shared | (missing_read_bits(allowed) if self.local is None else self.local)
+        return Permissions(self.shared, expected & missing_read_bits(mode))
 
 
 def after_upload(previous: Permissions | None, mode: int) -> Permissions:
     """Return the synced permissions after a copy with ``mode`` is uploaded."""
-    now = closed_by(mode)
+    now = missing_read_bits(mode)
     if previous is None or previous.local is None:
         return Permissions(now, now)
     closed, opened = now & ~previous.local, previous.local & ~now

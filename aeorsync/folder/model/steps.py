@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from aeorsync.core.modes import closed_by
+from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import Problem
 from aeorsync.folder.model.local import (
@@ -117,7 +117,7 @@ class Upload(NamedTuple):
 
     def restricted_bits(self, mode: int) -> int:
         """Return the restricted mode bits to send to the server, given the local mode."""
-        return closed_by(mode) if self.permissions is None else self.permissions.shared
+        return missing_read_bits(mode) if self.permissions is None else self.permissions.shared
 
     @property
     def widens_access(self) -> bool:
