@@ -51,7 +51,7 @@ def has_mark(stored_type: str) -> bool:
     return bool(mark and _FORM.match(mode))
 
 
-def closed(stored_type: str) -> int:
+def restricted_read_bits(stored_type: str) -> int:
     """Return the closed bits in the stored media type of a version."""
     return missing_read_bits(int(stored_type[-3:], 8)) if has_mark(stored_type) else 0
 
@@ -59,7 +59,7 @@ def closed(stored_type: str) -> int:
 @lru_cache  # called for each row of a listing, mostly with equal arguments
 def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT001 - keywords are slow to look up
     """Return the permission bits for a local copy. A directory counts as executable."""
-    return restrict_mode(EXECUTABLE_MODE if is_executable else DEFAULT_MODE, closed(stored_type))
+    return restrict_mode(EXECUTABLE_MODE if is_executable else DEFAULT_MODE, restricted_read_bits(stored_type))
 
 
 @lru_cache
@@ -70,7 +70,7 @@ def media_type(stored_type: str) -> str:
 
 def close(stored_type: str, closed_to: int) -> str:
     """Return the stored media type with the read bits ``closed_to`` removed as well."""
-    closed_bits = closed(stored_type) | closed_to
+    closed_bits = restricted_read_bits(stored_type) | closed_to
     return _with_mode_mark(stored_type, closed_bits) if closed_bits else stored_type
 
 
@@ -82,7 +82,7 @@ def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
     if not has_mark(previous):
         return stored_type
     return _with_mode_mark(
-        stored_type, closed(stored_type) | (0 if is_exact else closed(previous))
+        stored_type, restricted_read_bits(stored_type) | (0 if is_exact else restricted_read_bits(previous))
     )
 
 

@@ -105,7 +105,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def restricted_read_bits(self) -> int:
         """The read permission bits that were taken away, see `modes`."""
-        return modes.closed(self.content_type)
+        return modes.restricted_read_bits(self.content_type)
 
     @property
     def is_reopened(self) -> bool:

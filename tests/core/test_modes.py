@@ -20,7 +20,7 @@ def test_copy_is_no_more_readable_than_the_original(mode: int, kept: str, copy: 
     closed = modes.missing_read_bits(mode)
     assert modes.close("text/plain", closed) == kept
     assert modes.media_type(kept) == "text/plain"
-    assert modes.closed(kept) == closed
+    assert modes.restricted_read_bits(kept) == closed
     assert modes.restrict_mode(0o664, closed) == copy
 
 
@@ -33,7 +33,7 @@ def test_write_without_a_mode_does_not_widen_permissions() -> None:
 
 @pytest.mark.parametrize("other", ["", "text/plain;mode=664", "a;mode=777", "a;mode=", "mode=600"])
 def test_media_types_without_a_mode_are_unchanged(other: str) -> None:
-    assert modes.closed(other) == 0
+    assert modes.restricted_read_bits(other) == 0
     assert modes.media_type(other) == other
 
 
