@@ -421,7 +421,7 @@ def _folder_change(item: CommitFolder) -> Folder:
 
 def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
     try:
-        kept = modes.close(kind, parse_closed(file.mode))
+        kept = modes.restrict_read_bits(kind, parse_closed(file.mode))
     except AeorError as error:
         error.details.setdefault("path", file.path)
         raise

@@ -68,7 +68,7 @@ def media_type(stored_type: str) -> str:
     return stored_type[:-_SIZE] if has_mark(stored_type) else stored_type
 
 
-def close(stored_type: str, closed_to: int) -> str:
+def restrict_read_bits(stored_type: str, closed_to: int) -> str:
     """Return the stored media type with the read bits ``closed_to`` removed as well."""
     closed_bits = restricted_read_bits(stored_type) | closed_to
     return _with_mode_mark(stored_type, closed_bits) if closed_bits else stored_type

@@ -18,17 +18,17 @@ from aeorsync.core import modes
 )
 def test_copy_is_no_more_readable_than_the_original(mode: int, kept: str, copy: int) -> None:
     closed = modes.missing_read_bits(mode)
-    assert modes.close("text/plain", closed) == kept
+    assert modes.restrict_read_bits("text/plain", closed) == kept
     assert modes.media_type(kept) == "text/plain"
     assert modes.restricted_read_bits(kept) == closed
     assert modes.restrict_mode(0o664, closed) == copy
 
 
 def test_write_without_a_mode_does_not_widen_permissions() -> None:
-    assert modes.close("text/plain;mode=640", 0) == "text/plain;mode=640"
-    assert modes.close("text/plain;mode=640", 0o040) == "text/plain;mode=600"
-    assert modes.close("", 0o044) == ";mode=600"
-    assert len(modes.close("x" * 255, 0o044)) <= 255
+    assert modes.restrict_read_bits("text/plain;mode=640", 0) == "text/plain;mode=640"
+    assert modes.restrict_read_bits("text/plain;mode=640", 0o040) == "text/plain;mode=600"
+    assert modes.restrict_read_bits("", 0o044) == ";mode=600"
+    assert len(modes.restrict_read_bits("x" * 255, 0o044)) <= 255
 
 
 @pytest.mark.parametrize("other", ["", "text/plain;mode=664", "a;mode=777", "a;mode=", "mode=600"])

@@ -226,7 +226,7 @@ class Client:
             return version
         if old.deleted and not (old.author == draft.author and self._is_within(old.updated)):
             return version
-        content_type = modes.close(version.content_type, old.restricted_read_bits)
+        content_type = modes.restrict_read_bits(version.content_type, old.restricted_read_bits)
         executable = version.executable or old.executable
         if (content_type, executable) == (version.content_type, version.executable):
             return version

@@ -316,7 +316,7 @@ def _write_operation(
 
     def operation(draft: Draft) -> WriteResult:
         require_put(draft, path, call.caller.access)
-        media_type = modes.close(kind, request.restricted_mode_bits)
+        media_type = modes.restrict_read_bits(kind, request.restricted_mode_bits)
         file = FileState(get_content(), media_type, request.executable, request.mtime)
         version = put_file(draft, path, file, request.conditions)
         return version, draft.entry(to_key(path)) or Entry((version,))

@@ -468,7 +468,7 @@ def _write_folder(draft: Draft, path: TreePath, mtime: int | None = None, closed
 
 def new_folder(draft: Draft, mtime: int | None = None, closed: int = 0) -> State:
     """Return the state of a folder that is made now."""
-    kept, mtime = modes.close("", closed), _or_now(draft, mtime)
+    kept, mtime = modes.restrict_read_bits("", closed), _or_now(draft, mtime)
     return State(kind=Kind.DIRECTORY, content_type=kept, mtime=mtime, created=draft.now_ms)
 
 

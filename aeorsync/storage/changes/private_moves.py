@@ -131,7 +131,7 @@ def _as_marker(put: Put) -> Put:
     """Give a file the media type of a marker file; a synced folder does not send media types."""
     if not isinstance(put.state, FileState):
         return put
-    content_type = modes.close(MARKER_TYPE, modes.restricted_read_bits(put.state.content_type))
+    content_type = modes.restrict_read_bits(MARKER_TYPE, modes.restricted_read_bits(put.state.content_type))
     state = msgspec.structs.replace(put.state, content_type=content_type)
     return msgspec.structs.replace(put, state=state)
 

@@ -241,7 +241,7 @@ def _with_current_restrictions(old: Version, entry: Entry | None) -> Version:
     if entry is None or old.kind != Kind.FILE or not modes.has_mark(old.content_type):
         return old
     closed = visible_versions(entry).winner.restricted_read_bits
-    return replace(old, content_type=modes.close(old.content_type, closed))
+    return replace(old, content_type=modes.restrict_read_bits(old.content_type, closed))
 
 
 def _states(entry: Entry | None) -> list[State]:
