@@ -74,7 +74,7 @@ def restrict_read_bits(stored_type: str, closed_to: int) -> str:
     return _with_mode_mark(stored_type, closed_bits) if closed_bits else stored_type
 
 
-def inherit(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
+def inherit_restrictions(stored_type: str, previous: str, *, is_exact: bool = False) -> str:
     """Return the stored media type for a version that replaces one of type ``previous``.
 
     The closed bits of ``previous`` carry over unless ``is_exact`` is true.

@@ -51,6 +51,6 @@ def test_media_types_without_a_mode_are_unchanged(other: str) -> None:
 def test_only_an_exact_mode_can_widen_permissions(
     written: str, previous: str, kept: str, exact: str
 ) -> None:
-    assert modes.inherit(written, previous) == kept
-    assert modes.inherit(written, previous, is_exact=True) == exact
+    assert modes.inherit_restrictions(written, previous) == kept
+    assert modes.inherit_restrictions(written, previous, is_exact=True) == exact
     assert modes.media_type(exact) == "a"

@@ -59,7 +59,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
     def stored_type(self, previous: Version | None) -> str:
         """Return the media type to store, with the permissions inherited from a version."""
         kept = "" if previous is None else previous.content_type
-        return modes.inherit(self.content_type, kept, is_exact=self.has_exact_mode)
+        return modes.inherit_restrictions(self.content_type, kept, is_exact=self.has_exact_mode)
 
     def is_stated_by(self, version: Version) -> bool:
         """Whether a version already has this state."""
@@ -525,7 +525,7 @@ def _with_mode_of(saved: Version, state: State) -> State:
     """Return the state of a temporary file with the permission bits of the file that it saves."""
     if state.kind != Kind.FILE:
         return state
-    content_type = modes.inherit(state.content_type, saved.content_type)
+    content_type = modes.inherit_restrictions(state.content_type, saved.content_type)
     executable = state.executable or saved.executable
     return replace(state, content_type=content_type, executable=executable)
 
