@@ -45,7 +45,7 @@ def add_read_bits(mode: int, opened: int) -> int:
     return mode | opened | (opened >> 2 if mode & stat.S_IXUSR else 0)
 
 
-def has_mark(stored_type: str) -> bool:
+def has_mode_mark(stored_type: str) -> bool:
     """Whether the stored media type of a version includes a mode."""
     _, mark, mode = stored_type.rpartition(_MARK)
     return bool(mark and _FORM.match(mode))
@@ -53,7 +53,7 @@ def has_mark(stored_type: str) -> bool:
 
 def restricted_read_bits(stored_type: str) -> int:
     """Return the closed bits in the stored media type of a version."""
-    return missing_read_bits(int(stored_type[-3:], 8)) if has_mark(stored_type) else 0
+    return missing_read_bits(int(stored_type[-3:], 8)) if has_mode_mark(stored_type) else 0
 
 
 @lru_cache  # called for each row of a listing, mostly with equal arguments
@@ -65,7 +65,7 @@ def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT0
 @lru_cache
 def media_type(stored_type: str) -> str:
     """Return the media type without the closed bits; empty for none."""
-    return stored_type[:-_SIZE] if has_mark(stored_type) else stored_type
+    return stored_type[:-_SIZE] if has_mode_mark(stored_type) else stored_type
 
 
 def restrict_read_bits(stored_type: str, closed_to: int) -> str:
@@ -79,7 +79,7 @@ def inherit_restrictions(stored_type: str, previous: str, *, is_exact: bool = Fa
 
     The closed bits of ``previous`` carry over unless ``is_exact`` is true.
     """
-    if not has_mark(previous):
+    if not has_mode_mark(previous):
         return stored_type
     return _with_mode_mark(
         stored_type, restricted_read_bits(stored_type) | (0 if is_exact else restricted_read_bits(previous))

@@ -110,7 +110,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     @property
     def is_reopened(self) -> bool:
         """Whether a mode change made the file readable by everyone again. See `modes`."""
-        return modes.has_mark(self.content_type) and not self.restricted_read_bits
+        return modes.has_mode_mark(self.content_type) and not self.restricted_read_bits
 
     @property
     def mode(self) -> int:

@@ -295,7 +295,7 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         # Old nodes do not send modes, but the content type of the version contains them.
         parse_closed(file.mode) | modes.restricted_read_bits(file.content_type or ""),
         (file.etag or "") if file.losers else "",
-        file.reopened or modes.has_mark(file.content_type or ""),
+        file.reopened or modes.has_mode_mark(file.content_type or ""),
     )
 
 

@@ -238,7 +238,7 @@ def _to_restore(data: bytes, entry: Entry | None) -> Entry:
 
 def _with_current_restrictions(old: Version, entry: Entry | None) -> Version:
     """Return an old version with the permission restrictions of the current file applied."""
-    if entry is None or old.kind != Kind.FILE or not modes.has_mark(old.content_type):
+    if entry is None or old.kind != Kind.FILE or not modes.has_mode_mark(old.content_type):
         return old
     closed = visible_versions(entry).winner.restricted_read_bits
     return replace(old, content_type=modes.restrict_read_bits(old.content_type, closed))
