@@ -26,7 +26,7 @@ REOPENED: Final = 0o1000
 """The mark of a reopened file in the mode of a private folder's seal. Older clients drop it."""
 _MARK: Final = ";mode="
 _SIZE: Final = len(_MARK) + 3
-_FORM: Final = re.compile(r"6[04][04]\Z")
+_MODE_PATTERN: Final = re.compile(r"6[04][04]\Z")
 _MAX_TYPE: Final = 255 - _SIZE
 
 
@@ -48,7 +48,7 @@ def add_read_bits(mode: int, opened: int) -> int:
 def has_mode_mark(stored_type: str) -> bool:
     """Whether the stored media type of a version includes a mode."""
     _, mark, mode = stored_type.rpartition(_MARK)
-    return bool(mark and _FORM.match(mode))
+    return bool(mark and _MODE_PATTERN.match(mode))
 
 
 def restricted_read_bits(stored_type: str) -> int:
