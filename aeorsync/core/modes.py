@@ -25,9 +25,9 @@ EXECUTABLE_MODE: Final = 0o755
 REOPENED: Final = 0o1000
 """The mark of a reopened file in the mode of a private folder's seal. Older clients drop it."""
 _MARK: Final = ";mode="
-_SIZE: Final = len(_MARK) + 3
+_SUFFIX_SIZE: Final = len(_MARK) + 3
 _MODE_PATTERN: Final = re.compile(r"6[04][04]\Z")
-_MAX_TYPE: Final = 255 - _SIZE
+_MAX_TYPE: Final = 255 - _SUFFIX_SIZE
 
 
 def missing_read_bits(mode: int) -> int:
@@ -65,7 +65,7 @@ def permission_bits(stored_type: str, is_executable: bool) -> int:  # noqa: FBT0
 @lru_cache
 def media_type(stored_type: str) -> str:
     """Return the media type without the closed bits; empty for none."""
-    return stored_type[:-_SIZE] if has_mode_mark(stored_type) else stored_type
+    return stored_type[:-_SUFFIX_SIZE] if has_mode_mark(stored_type) else stored_type
 
 
 def restrict_read_bits(stored_type: str, closed_to: int) -> str:
