@@ -15,12 +15,12 @@ from collections.abc import Callable, Collection
 from enum import StrEnum
 from typing import Final
 
-HEAD: Final = 512
+HEAD_SIZE: Final = 512
 """Number of leading bytes that suffice to recognize a file."""
 MAX_OUTPUT: Final = 1 << 20
 """Number of leading bytes that are searched for a printed root key."""
 Head = Callable[[str], bytes]
-"""Returns the first `HEAD` bytes of the named file, or no bytes if it is unreadable."""
+"""Returns the first `HEAD_SIZE` bytes of the named file, or no bytes if it is unreadable."""
 
 SQLITE: Final = b"SQLite format 3\0"
 """The header of an SQLite database."""
@@ -103,7 +103,7 @@ def classify_file(name: str, head: Head) -> OwnFileKind | None:
 
 
 def classify_content(head: bytes) -> OwnFileKind | None:
-    """Classify a file by its first `HEAD` bytes, regardless of its name.
+    """Classify a file by its first `HEAD_SIZE` bytes, regardless of its name.
 
     This is for callers that have already read a small file. An identity file can have any name
     that its owner chose.

@@ -125,7 +125,7 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     if size and not data:  # it cannot be read
         return False
     return not (
-        own_files.classify_file(name, lambda _: data[: own_files.HEAD]) or _detect_key_kind(data)
+        own_files.classify_file(name, lambda _: data[: own_files.HEAD_SIZE]) or _detect_key_kind(data)
     )
 
 
@@ -133,7 +133,7 @@ def _detect_key_kind(data: bytes) -> OwnFileKind | None:
     """Return the kind of key that a file with this content holds, whatever its name."""
     if own_files.has_printed_root_key(data):
         return OwnFileKind.IDENTITY
-    return own_files.classify_content(data[: own_files.HEAD])
+    return own_files.classify_content(data[: own_files.HEAD_SIZE])
 
 
 def record(ledger: Ledger, found: Mapping[str, str]) -> None:
@@ -213,7 +213,7 @@ def find_remote_own_data(
 def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     """Return the presumed header of a remote file that is named like a database."""
     state = remote.decode(rows[name])
-    return own_files.SQLITE if state is not None and state.size >= own_files.HEAD else b""
+    return own_files.SQLITE if state is not None and state.size >= own_files.HEAD_SIZE else b""
 
 
 def remote_problems(found: Mapping[str, str]) -> list[Problem]:

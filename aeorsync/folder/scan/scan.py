@@ -322,7 +322,7 @@ class Scan:
         names = {*found.folders, *found.others}
 
         def head(name: str) -> bytes:
-            return folder.read_first_bytes(name, own_files.HEAD)
+            return folder.read_first_bytes(name, own_files.HEAD_SIZE)
 
         whole = own_files.classify_folder(names, head)
         if whole is not None:
