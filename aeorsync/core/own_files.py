@@ -19,7 +19,7 @@ HEAD_SIZE: Final = 512
 """Number of leading bytes that suffice to recognize a file."""
 MAX_OUTPUT: Final = 1 << 20
 """Number of leading bytes that are searched for a printed root key."""
-Head = Callable[[str], bytes]
+HeadReader = Callable[[str], bytes]
 """Returns the first `HEAD_SIZE` bytes of the named file, or no bytes if it is unreadable."""
 
 SQLITE: Final = b"SQLite format 3\0"
@@ -66,7 +66,7 @@ class OwnFileKind(StrEnum):
     CACHE = "cache"
 
 
-def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
+def classify_folder(names: Collection[str], head: HeadReader) -> OwnFileKind | None:
     """Classify a directory by the names in it. Return None if it belongs to the user.
 
     ``head`` reads the start of a file in the directory.
@@ -88,7 +88,7 @@ def classify_folder(names: Collection[str], head: Head) -> OwnFileKind | None:
     return None
 
 
-def classify_file(name: str, head: Head) -> OwnFileKind | None:
+def classify_file(name: str, head: HeadReader) -> OwnFileKind | None:
     """Classify a single file. Return None if it belongs to the user.
 
     The start of the file is read (``head``) only for a few names.
