@@ -17,7 +17,7 @@ from typing import Final
 
 HEAD_SIZE: Final = 512
 """Number of leading bytes that suffice to recognize a file."""
-MAX_OUTPUT: Final = 1 << 20
+MAX_LOG_SEARCH_BYTES: Final = 1 << 20
 """Number of leading bytes that are searched for a printed root key."""
 HeadReader = Callable[[str], bytes]
 """Returns the first `HEAD_SIZE` bytes of the named file, or no bytes if it is unreadable."""
@@ -117,6 +117,6 @@ def classify_content(head: bytes) -> OwnFileKind | None:
 
 def has_printed_root_key(data: bytes) -> bool:
     """Whether a file holds the output of a command that showed a root key, like ``nohup.out``."""
-    if data.find(b"aeor_k_", 0, MAX_OUTPUT) < 0:  # much faster than the pattern
+    if data.find(b"aeor_k_", 0, MAX_LOG_SEARCH_BYTES) < 0:  # much faster than the pattern
         return False
-    return _PRINTED_ROOT_KEY.search(data, 0, MAX_OUTPUT) is not None
+    return _PRINTED_ROOT_KEY.search(data, 0, MAX_LOG_SEARCH_BYTES) is not None

@@ -121,7 +121,7 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
             return (
                 folder.stat(name) is None or folder.fingerprint(name) == local.FOLDER_FINGERPRINT
             )
-        data = folder.read_first_bytes(name, own_files.MAX_OUTPUT)
+        data = folder.read_first_bytes(name, own_files.MAX_LOG_SEARCH_BYTES)
     if size and not data:  # it cannot be read
         return False
     return not (
