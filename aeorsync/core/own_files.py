@@ -22,7 +22,7 @@ MAX_LOG_SEARCH_BYTES: Final = 1 << 20
 HeadReader = Callable[[str], bytes]
 """Returns the first `HEAD_SIZE` bytes of the named file, or no bytes if it is unreadable."""
 
-SQLITE: Final = b"SQLite format 3\0"
+SQLITE_HEADER: Final = b"SQLite format 3\0"
 """The header of an SQLite database."""
 _DATABASES: Final = frozenset(
     {"meta.sqlite3", "meta.sqlite3.moved", "foreign.sqlite3", "ledger.sqlite3"}
@@ -81,7 +81,7 @@ def classify_folder(names: Collection[str], head: HeadReader) -> OwnFileKind | N
         return OwnFileKind.LEDGER
     found = _DATA_FOLDER_NAMES.intersection(names)
     if len(found) > 1 and (
-        any(head(name).startswith(SQLITE) for name in sorted(found & _DATABASES))
+        any(head(name).startswith(SQLITE_HEADER) for name in sorted(found & _DATABASES))
         or ("signing.key" in found and classify_file("signing.key", head) is not None)
     ):
         return OwnFileKind.DATA_FOLDER
@@ -98,7 +98,7 @@ def classify_file(name: str, head: HeadReader) -> OwnFileKind | None:
     if name in _KEYS:
         return classify_content(head(name))
     if name == "search.sqlite3":  # contains the text of all files of a node
-        return OwnFileKind.CACHE if head(name).startswith(SQLITE) else None
+        return OwnFileKind.CACHE if head(name).startswith(SQLITE_HEADER) else None
     return None
 
 

@@ -213,7 +213,7 @@ def find_remote_own_data(
 def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     """Return the presumed header of a remote file that is named like a database."""
     state = remote.decode(rows[name])
-    return own_files.SQLITE if state is not None and state.size >= own_files.HEAD_SIZE else b""
+    return own_files.SQLITE_HEADER if state is not None and state.size >= own_files.HEAD_SIZE else b""
 
 
 def remote_problems(found: Mapping[str, str]) -> list[Problem]:

@@ -27,7 +27,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.own_files import SQLITE
+from aeorsync.core.own_files import SQLITE_HEADER
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.disk.durable import sync_folder
@@ -123,7 +123,7 @@ def require_own_log(path: Path) -> None:
     with path.open("rb") as file:
         header = file.read(_NUMBER.stop)
     # A power failure during a checkpoint may tear the header, which the log then repairs.
-    if header.startswith(SQLITE) and _marker(path, int.from_bytes(header[_NUMBER])) not in markers:
+    if header.startswith(SQLITE_HEADER) and _marker(path, int.from_bytes(header[_NUMBER])) not in markers:
         raise CorruptError(
             f"{log} does not belong to the database beside it, as when a backup is unpacked over"
             " a folder that was in use; nothing was changed. Move the folder away, and put the"
