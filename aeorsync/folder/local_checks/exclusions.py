@@ -196,7 +196,7 @@ def find_remote_own_data(
         if local.parent(folder) in within:
             within.add(folder)
             continue
-        paths = {name: local.join(folder, name) for name in own_files.MEMBERS}
+        paths = {name: local.join(folder, name) for name in own_files.EXAMINED_NAMES}
         change_of = pending.get if is_all else ledger.pending_at
         rows = {name: row for name, path in paths.items() if (row := change_of(path))}
         own = (
