@@ -265,7 +265,7 @@ class Scan:
         for at in range(0, len(names), listing.SLICE):
             some = set(names[at : at + listing.SLICE])
             try:
-                if not own_files.NAMES.isdisjoint(some) and self._is_own(frame):
+                if not own_files.TRIGGER_NAMES.isdisjoint(some) and self._is_own(frame):
                     return
                 found = listing.read_named(frame.folder.handle, some)
             except OSError as error:
@@ -292,7 +292,7 @@ class Scan:
         except OSError as error:
             self.report_os_error(folder.path, error)
             return
-        if not own_files.NAMES.isdisjoint(found.others) and self._is_own(frame, found):
+        if not own_files.TRIGGER_NAMES.isdisjoint(found.others) and self._is_own(frame, found):
             return
         below = found.folders
         self.temps += [local.join(folder.path, name) for name in found.temps]
@@ -330,7 +330,7 @@ class Scan:
             paths = [folder.path] if folder.path else included  # the top cannot be left out itself
             self.exclusions.update(dict.fromkeys(paths, whole.value))
             return True
-        for name in own_files.NAMES.intersection(found.others):
+        for name in own_files.TRIGGER_NAMES.intersection(found.others):
             own = own_files.classify_file(name, head)
             if own is not None and not frame.rules.ignores(name, is_folder=False):
                 self.exclusions[local.join(folder.path, name)] = own.value
