@@ -56,7 +56,7 @@ _SERVICE_ENVIRONMENT: Final = b"# Environment of the aeorsync service.\n"
 """The first line of a file that may hold the password of a proxy."""
 
 
-class OwnFileKind(StrEnum):
+class InternalFileKind(StrEnum):
     """The kind of an aeorsync file or directory. The value is displayed to users."""
 
     DATA_FOLDER = "data folder"
@@ -66,52 +66,52 @@ class OwnFileKind(StrEnum):
     CACHE = "cache"
 
 
-def classify_folder(names: Collection[str], head: HeadReader) -> OwnFileKind | None:
+def classify_folder(names: Collection[str], head: HeadReader) -> InternalFileKind | None:
     """Classify a directory by the names in it. Return None if it belongs to the user.
 
     ``head`` reads the start of a file in the directory.
     """
     if _LEDGER.issubset(names):
-        return OwnFileKind.LEDGER
+        return InternalFileKind.LEDGER
     if (
         _STATUS_FILE in names
         and _STATE_FILES.issuperset(names)
         and _STATUS_FILE_START.match(head(_STATUS_FILE))
     ):
-        return OwnFileKind.LEDGER
+        return InternalFileKind.LEDGER
     found = _DATA_FOLDER_NAMES.intersection(names)
     if len(found) > 1 and (
         any(head(name).startswith(SQLITE_HEADER) for name in sorted(found & _DATABASES))
         or ("signing.key" in found and classify_file("signing.key", head) is not None)
     ):
-        return OwnFileKind.DATA_FOLDER
+        return InternalFileKind.DATA_FOLDER
     return None
 
 
-def classify_file(name: str, head: HeadReader) -> OwnFileKind | None:
+def classify_file(name: str, head: HeadReader) -> InternalFileKind | None:
     """Classify a single file. Return None if it belongs to the user.
 
     The start of the file is read (``head``) only for a few names.
     """
     if name == "signing.key" and _OLD_SIGNING_KEY.match(head(name)):
-        return OwnFileKind.IDENTITY
+        return InternalFileKind.IDENTITY
     if name in _KEYS:
         return classify_content(head(name))
     if name == "search.sqlite3":  # contains the text of all files of a node
-        return OwnFileKind.CACHE if head(name).startswith(SQLITE_HEADER) else None
+        return InternalFileKind.CACHE if head(name).startswith(SQLITE_HEADER) else None
     return None
 
 
-def classify_content(head: bytes) -> OwnFileKind | None:
+def classify_content(head: bytes) -> InternalFileKind | None:
     """Classify a file by its first `HEAD_SIZE` bytes, regardless of its name.
 
     This is for callers that have already read a small file. An identity file can have any name
     that its owner chose.
     """
     if _SIGNING_KEY.match(head) or _IDENTITY.match(head) or _ROOT_KEY.match(head):
-        return OwnFileKind.IDENTITY
+        return InternalFileKind.IDENTITY
     return (
-        OwnFileKind.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
+        InternalFileKind.LOGIN if _LOGIN.match(head) or head.startswith(_SERVICE_ENVIRONMENT) else None
     )
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.core import own_files
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.core.own_files import OwnFileKind
+from aeorsync.core.own_files import InternalFileKind
 
 KEY = SigningKey(bytes(range(32)))
 ROOT_KEY = b"aeor_k_660e8400e29b41d4_" + b"0a" * 32 + b"\n"
@@ -39,18 +39,18 @@ DATA_FOLDERS = {
 
 @pytest.mark.parametrize("files", DATA_FOLDERS.values(), ids=DATA_FOLDERS)
 def test_data_folder_is_recognized_in_every_state(files):
-    assert folder(files) is OwnFileKind.DATA_FOLDER
+    assert folder(files) is InternalFileKind.DATA_FOLDER
 
 
 def test_a_ledger_is_known_by_names_alone():
     names = ["ledger.sqlite3", "ledger.sqlite3.lock", "note.json", "running"]
-    assert own_files.classify_folder(names, unread) is OwnFileKind.LEDGER
+    assert own_files.classify_folder(names, unread) is InternalFileKind.LEDGER
 
 
 def test_records_of_a_folder_that_was_refused_before_its_first_pass_are_known():
     note = {"note.json": b'{"local":"/home/ada/films","url":"http://nas:6830","path":"/"}'}
-    assert folder(note) is OwnFileKind.LEDGER
-    assert folder(note | {"ledger.sqlite3": SQLITE, "running": b""}) is OwnFileKind.LEDGER
+    assert folder(note) is InternalFileKind.LEDGER
+    assert folder(note | {"ledger.sqlite3": SQLITE, "running": b""}) is InternalFileKind.LEDGER
     assert folder(note | {"letter.txt": b""}) is None
     assert folder({"note.json": b'{"local":"news"}'}) is None
 
@@ -69,10 +69,10 @@ def test_folder_with_matching_names_but_other_content_belongs_to_the_user():
 @pytest.mark.parametrize(
     ("name", "content", "what"),
     [
-        ("signing.key", KEY.to_file().encode(), OwnFileKind.IDENTITY),
-        ("signing.key", KEY.to_text().encode(), OwnFileKind.IDENTITY),
+        ("signing.key", KEY.to_file().encode(), InternalFileKind.IDENTITY),
+        ("signing.key", KEY.to_text().encode(), InternalFileKind.IDENTITY),
         ("signing.key", b"-----BEGIN PRIVATE KEY-----\n", None),
-        ("root.key", ROOT_KEY, OwnFileKind.IDENTITY),
+        ("root.key", ROOT_KEY, InternalFileKind.IDENTITY),
         ("root.key", b"-----BEGIN PRIVATE KEY-----\n", None),
         (
             "join.json",
@@ -85,7 +85,7 @@ def test_folder_with_matching_names_but_other_content_belongs_to_the_user():
             "login",
         ),
         ("profiles.json", b'{"profiles": ["ada", "bob"]}', None),
-        ("search.sqlite3", SQLITE, OwnFileKind.CACHE),
+        ("search.sqlite3", SQLITE, InternalFileKind.CACHE),
         ("search.sqlite3", b"", None),
     ],
 )
@@ -95,6 +95,6 @@ def test_a_single_file_is_known_by_name_and_content(name, content, what):
 
 def test_an_identity_file_is_known_under_every_name_and_another_programs_key_is_not_ours():
     identity = b'{\n  "signing_key": "%s",\n  "root_key": {' % KEY.to_text().encode()
-    assert own_files.classify_content(identity) is OwnFileKind.IDENTITY
-    assert own_files.classify_content(KEY.to_file().encode()) is OwnFileKind.IDENTITY
+    assert own_files.classify_content(identity) is InternalFileKind.IDENTITY
+    assert own_files.classify_content(KEY.to_file().encode()) is InternalFileKind.IDENTITY
     assert own_files.classify_content(KEY.to_text().encode() + b"\n") is None

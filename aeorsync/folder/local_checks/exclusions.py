@@ -23,7 +23,7 @@ from typing import Final
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import own_files
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.own_files import OwnFileKind
+from aeorsync.core.own_files import InternalFileKind
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private.layout import KDF, MARKER_CONTENT, SUFFIX
 from aeorsync.core.versions import Kind
@@ -44,9 +44,9 @@ from aeorsync.runtime.command_lines import forget_command
 
 LINK: Final = "link"
 """The exclusion kind of a link that leaves the folder. See also `DISK`, `PRIVATE` and
-`OwnFileKind`."""
+`InternalFileKind`."""
 _KEY_FILE_KINDS: Final = frozenset(
-    {OwnFileKind.IDENTITY.value, OwnFileKind.LOGIN.value, OwnFileKind.CACHE.value}
+    {InternalFileKind.IDENTITY.value, InternalFileKind.LOGIN.value, InternalFileKind.CACHE.value}
 )
 RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE}
 """The kinds of exclusions that each pass checks again."""
@@ -129,10 +129,10 @@ def _holds_no_key(root: SafeRoot, path: str) -> bool:
     )
 
 
-def _detect_key_kind(data: bytes) -> OwnFileKind | None:
+def _detect_key_kind(data: bytes) -> InternalFileKind | None:
     """Return the kind of key that a file with this content holds, whatever its name."""
     if own_files.has_printed_root_key(data):
-        return OwnFileKind.IDENTITY
+        return InternalFileKind.IDENTITY
     return own_files.classify_content(data[: own_files.HEAD_SIZE])
 
 

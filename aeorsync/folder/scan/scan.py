@@ -91,7 +91,7 @@ class Scan:
     Attributes:
         temps: Paths of the temporary files found.
         exclusions: Paths to exclude automatically (`local_checks.exclusions`), each with its kind:
-            `DISK`, `PRIVATE` or an `OwnFileKind`.
+            `DISK`, `PRIVATE` or an `InternalFileKind`.
         ignore_texts: The ignore files found. See `Ignore.texts`.
         unread: Paths that could not be read or listed, or that changed while they were read.
         refreshed: Paths with a new fingerprint but unchanged content and mtime, each with the new

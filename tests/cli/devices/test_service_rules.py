@@ -120,7 +120,7 @@ def test_the_file_with_the_proxy_password_is_never_uploaded() -> None:
     file = service_environment.file_path()
     assert (
         own_files.classify_file(file.name, lambda _: file.read_bytes())
-        is own_files.OwnFileKind.LOGIN
+        is own_files.InternalFileKind.LOGIN
     )
     assert own_files.classify_file(file.name, lambda _: b"MINE=1\n") is None
 
