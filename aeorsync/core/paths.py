@@ -85,13 +85,13 @@ def _check_name(component: str) -> None:
         raise BadRequestError(f"A name in the path is longer than {MAX_NAME} bytes.")
     if component in {".", ".."}:
         raise BadRequestError("The path contains '.' or '..'.")
-    for decoded in _decodings(component):
+    for decoded in _repeated_unquotes(component):
         if _FORBIDDEN.search(decoded) or not {".", ".."}.isdisjoint(decoded.split("/")):
             raise BadRequestError("A name in the path is percent-encoded twice.")
 
 
 def _check_system(path: TreePath, first: str, *, allow_system: bool) -> None:
-    if not any(map(_is_system_name, (first, *_decodings(first)))):
+    if not any(map(_is_system_name, (first, *_repeated_unquotes(first)))):
         return
     if not allow_system:
         raise NotFoundError("no such path")
@@ -99,7 +99,7 @@ def _check_system(path: TreePath, first: str, *, allow_system: bool) -> None:
         raise BadRequestError("The system namespace has only one spelling.")
 
 
-def _decodings(component: str) -> Iterable[str]:
+def _repeated_unquotes(component: str) -> Iterable[str]:
     """Yield the results of erroneously percent-decoding ``component`` repeatedly."""
     for _ in range(MAX_DECODINGS):
         decoded = unquote(component)
