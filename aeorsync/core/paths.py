@@ -176,7 +176,7 @@ def name(path: TreePath) -> str:
     return path.rpartition("/")[2]
 
 
-def fold(text: str) -> str:
+def fold_case(text: str) -> str:
     """Return a name as case-insensitive, Unicode-normalizing file systems compare it."""
     if text.isascii():
         return text.lower()

@@ -41,7 +41,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
 from aeorsync.core.globs import Glob, check_match_cost, parse_user_glob
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath, fold, from_key, to_key
+from aeorsync.core.paths import TreePath, fold_case, from_key, to_key
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime.bridge import raise_if_cancelled
@@ -124,7 +124,7 @@ class NameFilter:
     """
 
     def __init__(self, text: str) -> None:
-        self.text = fold(text)
+        self.text = fold_case(text)
 
     def _can_match(self, key: str) -> bool:
         """Whether a folded key, or one of its parent folders, can match."""
@@ -140,7 +140,7 @@ class NameFilter:
         ``items`` are the live items of the tree after the key ``before``, in tree order.
         """
         for key, data in items:
-            folded = fold(key.decode())
+            folded = fold_case(key.decode())
             if self._can_match(folded):
                 yield from self._matches_along_path(key, data, folded.split("\0"), before)
             before = key
@@ -167,7 +167,7 @@ class WordFilter(NameFilter):
     """
 
     def __init__(self, text: str) -> None:
-        words = fold(text).replace("/", " ").split()
+        words = fold_case(text).replace("/", " ").split()
         if not 0 < len(words) <= MAX_WORDS:
             raise BadRequestError(f"words takes 1 to {MAX_WORDS} words")
         self.text = "\0".join(["", *words])

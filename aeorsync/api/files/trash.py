@@ -90,7 +90,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     paging = None if query.text("after") is None else Paging.read(query)
     limit = query.integer("limit", 0, MAX_PAGE)
     text = query.text("path")
-    name = paths.fold(query.text("name") or "")
+    name = paths.fold_case(query.text("name") or "")
     access = call.caller.access
     if text is None and await bridge.run(_exists, call.node, _PATH_WITH_SAME_URL, access):
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
@@ -198,12 +198,12 @@ def _tombstones(
     own = None if view.live_entry(path) is not None else view.entry(to_key(path))
     found: list[tuple[TreePath, Entry]] = []
     is_next = path != paths.ROOT and after < to_key(path)
-    if own is not None and is_next and name in paths.fold(paths.name(path)):
+    if own is not None and is_next and name in paths.fold_case(paths.name(path)):
         found.append((path, own))
     inside = (
         (from_key(at), decode_entry(data))
         for at, data in view.tombstones(path, after=after)
-        if not name or name in paths.fold(at.rpartition(b"\0")[2].decode())
+        if not name or name in paths.fold_case(at.rpartition(b"\0")[2].decode())
     )
     for at, entry in chain(found, inside):
         version = visible_versions(entry).winner

@@ -53,7 +53,7 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import ROOT, TreePath, fold, name
+from aeorsync.core.paths import ROOT, TreePath, fold_case, name
 from aeorsync.core.versions import Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime import bridge
@@ -260,7 +260,7 @@ def _plan(call: Call, chosen: list[TreePath], shared: TreePath | None = None) ->
             plan.add(path, names.top(path))
     # Omit a symlink with the same name as a folder, or files would be extracted through it.
     taken = parent_folders(member.name for member in plan.members)
-    symlinks = [m for m in plan.members if m.target is not None and fold(m.name) not in taken]
+    symlinks = [m for m in plan.members if m.target is not None and fold_case(m.name) not in taken]
     return [m for m in plan.members if m.target is None] + symlinks
 
 
@@ -381,7 +381,7 @@ def parent_folders(names: Iterable[str]) -> set[str]:
     """Return the folders, as folded names, that contain any of the names."""
     found: set[str] = set()
     for one in names:
-        parent = fold(one).rstrip("/")
+        parent = fold_case(one).rstrip("/")
         while (parent := parent.rpartition("/")[0]) and parent not in found:
             found.add(parent)
     return found

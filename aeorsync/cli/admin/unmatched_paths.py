@@ -15,7 +15,7 @@ from aeorsync.cli.node_call import CommandError
 from aeorsync.cli.output.text import say
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.globs import literal_prefix
-from aeorsync.core.paths import ROOT, TreePath, fold, join, parse, to_names
+from aeorsync.core.paths import ROOT, TreePath, fold_case, join, parse, to_names
 from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.protection import to_nfc
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -62,7 +62,7 @@ async def _find_closest_path(client: "BaseClient", path: TreePath) -> _ClosestPa
         try:
             entry = await client.stat(join(found, name))
         except NotFoundError:
-            alike = [one async for one in client.list(found) if fold(one.name) == fold(name)]
+            alike = [one async for one in client.list(found) if fold_case(one.name) == fold_case(name)]
             if not alike:
                 return _ClosestPath()
             entry = min(alike, key=lambda one: to_nfc(one.name) != to_nfc(name))

@@ -192,7 +192,7 @@ def _build_sibling_path(path: TreePath, name: str) -> TreePath:
     target = paths.parse(paths.join(parent(path), name))
     if paths.name(target) != name:
         raise BadRequestError(f"{name!r:.100} is not a valid name for a file beside {path}")
-    if paths.fold(name) == paths.fold(paths.name(path)):
+    if paths.fold_case(name) == paths.fold_case(paths.name(path)):
         raise ConflictError(f"{path} itself has this name; nothing was changed")
     return target
 

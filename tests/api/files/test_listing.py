@@ -206,7 +206,7 @@ def test_name_filter_yields_each_match_once_from_any_page_start(
     keys = sorted("\0".join(names).encode() for names in files)
     every = {"\0".join(names[:count]) for names in files for count in range(1, len(names) + 1)}
     wanted = NameFilter(text)
-    expected = [key for key in every if wanted.text in paths.fold(key.rpartition("\0")[2])]
+    expected = [key for key in every if wanted.text in paths.fold_case(key.rpartition("\0")[2])]
 
     def found(start: bytes) -> list[bytes]:
         items = ((key, entry) for key in keys if key > start)
