@@ -65,7 +65,7 @@ def _folder_hash(folder: str) -> int:
     return fnv1a(f"{folder}/")
 
 
-class Site(msgspec.Struct, frozen=True):
+class ContentNode(msgspec.Struct, frozen=True):
     """A current or former content node. Times are milliseconds since the Unix epoch."""
 
     node_id: int
@@ -99,7 +99,7 @@ class PlacementMap(msgspec.Struct, frozen=True):
 
 
 def make_map(
-    sites: Collection[Site],
+    sites: Collection[ContentNode],
     copies: int | None,
     *,
     zones: Collection[str] = (),
@@ -124,7 +124,7 @@ def make_map(
 
 
 @lru_cache(32)
-def _replay_history(sites: tuple[Site, ...], copies: int) -> "_Layout":
+def _replay_history(sites: tuple[ContentNode, ...], copies: int) -> "_Layout":
     """Replay the membership history. The result is cached and must not be modified."""
     layout = _Layout(copies, {site.node_id: site.zone for site in sites})
     events = []

@@ -7,17 +7,17 @@ from random import Random
 import msgspec
 import pytest
 
-from aeorsync.core.placement import PARTITIONS, PlacementMap, Site, fnv1a, make_map, partition_of
+from aeorsync.core.placement import PARTITIONS, PlacementMap, ContentNode, fnv1a, make_map, partition_of
 
 
-def history(seed: int, zones: Sequence[str | None] = (None,)) -> tuple[list[Site], int, dict]:
+def history(seed: int, zones: Sequence[str | None] = (None,)) -> tuple[list[ContentNode], int, dict]:
     """Nodes that joined, some at once, and of which some were removed, some by a wrong clock.
 
     With them the number of copies, and the zones of those that were not removed.
     """
     draw = Random(seed)
     sites = [
-        Site(
+        ContentNode(
             draw.randrange(1, 2**63),
             draw.randint(0, 20),
             draw.choice([None, None, draw.randint(0, 20)]),
@@ -50,7 +50,7 @@ def test_partitions_are_balanced_and_a_join_moves_copies_only_to_the_new_node(
     seed: int,
 ) -> None:
     sites, copies, nodes = history(seed)
-    before, after = make_map(sites, copies), make_map([*sites, Site(2**63, 21)], copies)
+    before, after = make_map(sites, copies), make_map([*sites, ContentNode(2**63, 21)], copies)
     for counts in (list(map(before.count_held, nodes)), list(map(before.count_owned, nodes))):
         assert max(counts, default=0) - min(counts, default=0) <= 1
     assert sum(map(before.count_owned, nodes)) == PARTITIONS * bool(nodes)
@@ -87,32 +87,32 @@ def test_files_of_one_folder_are_spread_evenly() -> None:
 
 
 def test_without_copies_all_nodes_hold_everything_and_without_nodes_nobody_anything() -> None:
-    sites = [Site(node, 0) for node in range(1, 5)]
+    sites = [ContentNode(node, 0) for node in range(1, 5)]
     assert {tuple(sorted(one)) for one in make_map(sites, None).partitions} == {(1, 2, 3, 4)}
-    assert make_map([], 2).holders(0) == make_map([Site(1, 0)], 2, failed={1}).holders(270) == ()
+    assert make_map([], 2).holders(0) == make_map([ContentNode(1, 0)], 2, failed={1}).holders(270) == ()
 
 
 def test_more_nodes_than_copies_of_all_partitions_are_balanced() -> None:
-    found = make_map([Site(node, node, None, f"{node % 4}") for node in range(1, 831)], 3)
+    found = make_map([ContentNode(node, node, None, f"{node % 4}") for node in range(1, 831)], 3)
     assert max(Counter(one for holders in found.partitions for one in holders).values()) <= 2
 
 
 def test_different_maps_have_different_digests() -> None:
-    sites = [Site(node, node) for node in range(1, 5)]
+    sites = [ContentNode(node, node) for node in range(1, 5)]
     maps = [make_map(sites, 2), make_map(sites, 3), make_map(sites, 2, failed={1})]
     assert len({one.digest for one in maps}) == 3
 
 
 def test_later_versions_compute_the_same_map() -> None:
     sites = [
-        Site(node, node % 7, 9 if node % 5 == 0 else None, f"{node % 3}") for node in range(1, 20)
+        ContentNode(node, node % 7, 9 if node % 5 == 0 else None, f"{node % 3}") for node in range(1, 20)
     ]
     assert make_map(sites, 3, failed={1, 2}).digest == "0159875898ec427f"
 
 
 def test_only_nodes_of_the_chosen_zones_hold_anything_while_one_is_there() -> None:
     zones = ("attic", "attic", "cellar", None)
-    sites = [Site(node, 0, None, zone) for node, zone in enumerate(zones, 1)]
+    sites = [ContentNode(node, 0, None, zone) for node, zone in enumerate(zones, 1)]
 
     def holding(found: PlacementMap) -> set[int]:
         return {one for holders in found.partitions for one in holders}

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.placement import PlacementMap, Site, make_map, partition_of
+from aeorsync.core.placement import PlacementMap, ContentNode, make_map, partition_of
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
@@ -214,7 +214,7 @@ class Placement:
         if known is None or not known.matches_inputs(facts, failed, roles):
             members = self._members.all().values()
             sites = [
-                Site(one.node_id, one.joined_at, one.removed_at, facts[one.node_id].zone)
+                ContentNode(one.node_id, one.joined_at, one.removed_at, facts[one.node_id].zone)
                 for one in members
                 if one.node_id in facts and facts[one.node_id].topology is Topology.MESH
             ]
@@ -230,7 +230,7 @@ class _PlacementCache:
         facts: Mapping[int, NodeFacts],
         failed: frozenset[int],
         roles: Mapping[int, Role],
-        sites: list[Site],
+        sites: list[ContentNode],
     ) -> None:
         self._facts, self._failed, self._roles, self._sites = facts, failed, roles, sites
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
