@@ -34,7 +34,7 @@ from aeorsync.core.paths import TreePath
 
 PARTITIONS: Final = 271
 """The number of partitions. All nodes must agree on it, so it never changes."""
-_START: Final = 2_166_136_261
+_FNV_OFFSET_BASIS: Final = 2_166_136_261
 _PRIME: Final = 16_777_619
 _MASK: Final = 0xFFFF_FFFF
 
@@ -49,7 +49,7 @@ def partition_of(path: TreePath) -> int:
     return fnv1a(name, _folder_hash(folder)) % PARTITIONS
 
 
-def fnv1a(text: str, before: int = _START) -> int:
+def fnv1a(text: str, before: int = _FNV_OFFSET_BASIS) -> int:
     """Return the hash of a text. ``before`` is the hash of the preceding text."""
     # Python's UTF-16 codec prepends a byte order mark, which must not be hashed.
     is_plain = text.isascii()
