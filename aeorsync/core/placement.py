@@ -35,7 +35,7 @@ from aeorsync.core.paths import TreePath
 PARTITIONS: Final = 271
 """The number of partitions. All nodes must agree on it, so it never changes."""
 _FNV_OFFSET_BASIS: Final = 2_166_136_261
-_PRIME: Final = 16_777_619
+_FNV_PRIME: Final = 16_777_619
 _MASK: Final = 0xFFFF_FFFF
 
 
@@ -55,7 +55,7 @@ def fnv1a(text: str, before: int = _FNV_OFFSET_BASIS) -> int:
     is_plain = text.isascii()
     units = text.encode() if is_plain else memoryview(text.encode("utf-16")).cast("H")[1:]
     for unit in units:
-        before = (before ^ unit) * _PRIME & _MASK
+        before = (before ^ unit) * _FNV_PRIME & _MASK
     return before
 
 
