@@ -110,7 +110,7 @@ class PolicyTable:
         applied = {_to_nfc_path(folder): policy for folder, policy in self.configured.items()}
         for root in sorted(self.private_roots):
             store = _to_nfc_path(store_of(root))
-            applied[store] = _for_store(applied[_to_nfc_path(root)], applied.get(store))
+            applied[store] = _policy_for_store(applied[_to_nfc_path(root)], applied.get(store))
         # The same policies plus those that stores inherit, by the NFC form of the folder.
         self.all: Final = dict(sorted(applied.items()))
         self._effective: dict[TreePath, PathPolicy] = {}
@@ -170,7 +170,7 @@ def _to_nfc_path(path: TreePath) -> TreePath:
     return TreePath(to_nfc(path))
 
 
-def _for_store(policy: Policy, own: Policy | None) -> Policy:
+def _policy_for_store(policy: Policy, own: Policy | None) -> Policy:
     """Return the policy of a private folder's store; fields that it sets itself take precedence.
 
     `newest` is not inherited: clients report a version that was dropped without the key as forged.
