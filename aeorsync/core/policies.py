@@ -36,7 +36,7 @@ Copies = int | Literal["all"]
 """The number of nodes that store file content."""
 MAX_COPIES: Final = 100
 MAX_ZONES: Final = 20
-NEWEST: Final = frozenset({"newest", "lww", "lww_per_node", "global_lww"})
+NEWEST_ALIASES: Final = frozenset({"newest", "lww", "lww_per_node", "global_lww"})
 """Words that mean `newest`."""
 _COPIES: Final = re.compile("[1-9][0-9]{0,2}", re.ASCII)
 _WILD: Final = frozenset("*?[]{}\\!")

@@ -14,7 +14,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Parameter, Ro
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.durations import duration_text, parse_duration
 from aeorsync.core.policies import (
-    NEWEST,
+    NEWEST_ALIASES,
     Conflicts,
     Copies,
     Policy,
@@ -194,7 +194,7 @@ def _conflicts(text: str | None) -> Conflicts | None:
         return None
     if text == "keep":
         return "keep"
-    if text in NEWEST:
+    if text in NEWEST_ALIASES:
         return "newest"
     raise BadRequestError("conflicts must be keep or newest; nothing was changed")
 

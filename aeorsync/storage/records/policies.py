@@ -21,7 +21,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, ancestors, join, name
 from aeorsync.core.policies import (
-    NEWEST,
+    NEWEST_ALIASES,
     Copies,
     PathPolicy,
     Policy,
@@ -209,7 +209,7 @@ def parse_policy(data: bytes) -> Policy:
     return Policy(
         folder=parse_folder(record.path),
         consistency=record.consistency,
-        conflicts=None if conflicts is None else "newest" if conflicts in NEWEST else "keep",
+        conflicts=None if conflicts is None else "newest" if conflicts in NEWEST_ALIASES else "keep",
         writers=record.writers,
         copies=None if record.copies is None else _known_copies(record.copies),
         zones=None if record.zones is None else parse_zones(record.zones),
