@@ -39,7 +39,7 @@ MAX_ZONES: Final = 20
 NEWEST_ALIASES: Final = frozenset({"newest", "lww", "lww_per_node", "global_lww"})
 """Words that mean `newest`."""
 _COPIES: Final = re.compile("[1-9][0-9]{0,2}", re.ASCII)
-_WILD: Final = frozenset("*?[]{}\\!")
+_WILDCARDS: Final = frozenset("*?[]{}\\!")
 _MAX_SHOWN: Final = 100
 _MARK_DIGITS: Final = 16
 
@@ -191,7 +191,7 @@ def parse_folder(text: str) -> TreePath:
     `NotFoundError` if the folder is in the system namespace.
     """
     inner = text.removesuffix("**")
-    if not _WILD.isdisjoint(inner):
+    if not _WILDCARDS.isdisjoint(inner):
         raise BadRequestError(
             f"{text[:_MAX_SHOWN]!r}: a policy applies to a folder and its contents, such as "
             f"/photos; the name must not contain * ? [ ] {{ }} \\ !"
