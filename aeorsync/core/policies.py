@@ -28,7 +28,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.labels import MAX_LABEL, is_label
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import ROOT, TreePath, parent, parse
-from aeorsync.core.protection import store_of, to_nfc
+from aeorsync.core.protection import private_store_path, to_nfc
 from aeorsync.errors import BadRequestError
 
 Conflicts = Literal["keep", "newest"]
@@ -109,7 +109,7 @@ class PolicyTable:
         self.private_roots: Final = frozenset(private_roots)
         applied = {_to_nfc_path(folder): policy for folder, policy in self.configured.items()}
         for root in sorted(self.private_roots):
-            store = _to_nfc_path(store_of(root))
+            store = _to_nfc_path(private_store_path(root))
             applied[store] = _policy_for_store(applied[_to_nfc_path(root)], applied.get(store))
         # The same policies plus those that stores inherit, by the NFC form of the folder.
         self.all: Final = dict(sorted(applied.items()))
@@ -177,7 +177,7 @@ def _policy_for_store(policy: Policy, own: Policy | None) -> Policy:
     """
     conflicts = None if policy.conflicts == "newest" else policy.conflicts
     inherited = msgspec.structs.replace(
-        policy, folder=store_of(policy.folder), conflicts=conflicts
+        policy, folder=private_store_path(policy.folder), conflicts=conflicts
     )
     fields = {} if own is None else msgspec.structs.asdict(own)
     stated = {name: value for name, value in fields.items() if value is not None}

@@ -27,7 +27,7 @@ KDF_KEY_ENDING: Final = to_key(TreePath(f"/{SUFFIX}/{KDF}"))
 """The end of the tree key of the file that makes a directory a store."""
 
 
-def store_of(root: str) -> TreePath:
+def private_store_path(root: str) -> TreePath:
     """Return the path of the store of the private folder whose marker file is at ``root``."""
     return TreePath(root + SUFFIX)
 
@@ -50,7 +50,7 @@ def enclosing_stores(path: str) -> Iterator[tuple[TreePath, str]]:
     found = split_store_path(path)
     while found is not None:
         root = found[0]
-        yield root, path[len(store_of(root)) :]
+        yield root, path[len(private_store_path(root)) :]
         found = split_store_path(root.rpartition("/")[0])
 
 

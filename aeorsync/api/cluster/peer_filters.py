@@ -11,7 +11,7 @@ from typing import TypeVar
 import msgspec
 
 from aeorsync.core.globs import escape, literal_prefix, is_literal_path
-from aeorsync.core.protection import spellings, store_of
+from aeorsync.core.protection import spellings, private_store_path
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.private_folders import has_store
 from aeorsync.storage.tree.views import View
@@ -42,4 +42,4 @@ def _stored_as(view: View, glob: str) -> Iterator[str]:
         if path != stated and (view.sight(path) is not None or view.is_folder(path)):
             yield escape(path) + ("/**" if glob.endswith("/**") else "")
         if has_store(view, path):
-            yield escape(store_of(path))
+            yield escape(private_store_path(path))

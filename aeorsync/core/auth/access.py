@@ -35,7 +35,7 @@ from aeorsync.core.protection import (
     enclosing_stores,
     spellings,
     split_store_path,
-    store_of,
+    private_store_path,
     to_nfc,
 )
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -195,7 +195,7 @@ class Rules:
 
     def _private_folder_rule(self, root: TreePath, rest: str, own: _Rule | None) -> _Rule | None:
         """Return the rule of a private folder, if it precedes the store path's ``own`` rule."""
-        if own is not None and own.is_within(store_of(root)):
+        if own is not None and own.is_within(private_store_path(root)):
             return None
         earlier, nfc_root, nfc_path = self._rules_before(own), to_nfc(root), to_nfc(root + rest)
         for_inside = (one for one in earlier if one.matches(root + rest, nfc_path))
@@ -237,7 +237,7 @@ class Rules:
         """See `Access.with_private_folders`."""
         granted = {rule.target for rule in self.rules if rule.flags and rule.target}
         roots = filter(has_store, (path for target in granted for path in spellings(target)))
-        opened = frozenset(root for root in roots if not self._has_explicit_store_rule(store_of(root)))
+        opened = frozenset(root for root in roots if not self._has_explicit_store_rule(private_store_path(root)))
         return Rules(self.rules, private_roots=opened) if opened else self
 
     def _has_explicit_store_rule(self, store: TreePath) -> bool:
@@ -254,7 +254,7 @@ class Rules:
         allowing = [rule for rule in self.rules if op in rule.flags]
         targets = {ROOT if rule.glob.is_negated else rule.target or ROOT for rule in allowing}
         found = {path for target in targets for path in spellings(target)}
-        return {*found, *map(store_of, found & self.private_roots)}
+        return {*found, *map(private_store_path, found & self.private_roots)}
 
 
 @dataclass(frozen=True, slots=True)

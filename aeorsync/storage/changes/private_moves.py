@@ -17,7 +17,7 @@ from aeorsync.core import modes
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, ancestors, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, KDF, MARKER_TYPE, is_marker_type
-from aeorsync.core.protection import store_of
+from aeorsync.core.protection import private_store_path
 from aeorsync.errors import ConflictError
 from aeorsync.storage.changes import batch, operations
 from aeorsync.storage.changes.batch import Batch, Outcome, Put, error_path
@@ -35,7 +35,7 @@ def move_store(draft: Draft, root: TreePath, to: TreePath, access: Access) -> No
     """
     if not (_is_marker(draft, to) and _has_keys(draft, root)) or draft.live(root) is not None:
         return
-    store, target = store_of(root), store_of(to)
+    store, target = private_store_path(root), private_store_path(to)
     inside = [from_key(key) for key in draft.inside(store)]
     moved = {path: TreePath(target + path[len(store) :]) for path in (store, *inside)}
     if not all(access.may(a, Op.UPDATE) and access.may(b, Op.CREATE) for a, b in moved.items()):
@@ -62,7 +62,7 @@ def run(draft: Draft, changes: Batch) -> Outcome:
     if not moves:
         return batch.run(draft, changes)
     # These directories are empty only after the stores have left.
-    holding = {path for root in moves for path in (store_of(root), *ancestors(root))}
+    holding = {path for root in moves for path in (private_store_path(root), *ancestors(root))}
     early = [one for one in changes.deletes if one.path not in holding]
     late = [one for one in changes.deletes if one.path in holding]
     targets = set(moves.values())
@@ -142,4 +142,4 @@ def _is_marker(draft: Draft, path: TreePath) -> bool:
 
 
 def _has_keys(draft: Draft, root: TreePath) -> bool:
-    return draft.live(TreePath(f"{store_of(root)}/{KDF}")) is not None
+    return draft.live(TreePath(f"{private_store_path(root)}/{KDF}")) is not None

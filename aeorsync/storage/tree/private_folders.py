@@ -10,7 +10,7 @@ from functools import cache, partial
 
 from aeorsync.core.paths import TreePath, ancestors, name, to_key
 from aeorsync.core.private.layout import KDF, SUFFIX, is_marker_type
-from aeorsync.core.protection import split_store_path, store_of
+from aeorsync.core.protection import split_store_path, private_store_path
 from aeorsync.core.versions import Version
 from aeorsync.errors import ConflictError
 from aeorsync.storage.tree.views import View
@@ -28,7 +28,7 @@ def is_in_store(view: View, path: TreePath) -> bool:
 
 def has_store(view: View, root: TreePath) -> bool:
     """Whether a path is a private folder, or a deleted one: protections also cover the trash."""
-    return view.entry(to_key(TreePath(f"{store_of(root)}/{KDF}"))) is not None
+    return view.entry(to_key(TreePath(f"{private_store_path(root)}/{KDF}"))) is not None
 
 
 def is_private_part(view: View, path: TreePath, version: Version | None) -> bool:
