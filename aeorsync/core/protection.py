@@ -69,7 +69,7 @@ def unicode_forms(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys((text, to_nfc(text), unicodedata.normalize("NFD", text))))
 
 
-def spellings(path: str) -> Iterable[TreePath]:
+def unicode_spellings(path: str) -> Iterable[TreePath]:
     """Return the Unicode spellings under which a path may be stored, itself first.
 
     Each name may come from a different computer, and so have its own Unicode form. Beyond

@@ -11,7 +11,7 @@ from typing import TypeVar
 import msgspec
 
 from aeorsync.core.globs import escape, literal_prefix, is_literal_path
-from aeorsync.core.protection import spellings, private_store_path
+from aeorsync.core.protection import unicode_spellings, private_store_path
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.private_folders import has_store
 from aeorsync.storage.tree.views import View
@@ -38,7 +38,7 @@ def _stored_as(view: View, glob: str) -> Iterator[str]:
     if not is_literal_path(glob.removesuffix("/**")):
         return
     stated = literal_prefix(glob)
-    for path in spellings(stated):
+    for path in unicode_spellings(stated):
         if path != stated and (view.sight(path) is not None or view.is_folder(path)):
             yield escape(path) + ("/**" if glob.endswith("/**") else "")
         if has_store(view, path):

@@ -33,7 +33,7 @@ from aeorsync.core.globs import Glob, escape, literal_prefix, is_literal_path
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.protection import (
     enclosing_stores,
-    spellings,
+    unicode_spellings,
     split_store_path,
     private_store_path,
     to_nfc,
@@ -236,7 +236,7 @@ class Rules:
     def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> "Rules":
         """See `Access.with_private_folders`."""
         granted = {rule.target for rule in self.rules if rule.flags and rule.target}
-        roots = filter(has_store, (path for target in granted for path in spellings(target)))
+        roots = filter(has_store, (path for target in granted for path in unicode_spellings(target)))
         opened = frozenset(root for root in roots if not self._has_explicit_store_rule(private_store_path(root)))
         return Rules(self.rules, private_roots=opened) if opened else self
 
@@ -253,7 +253,7 @@ class Rules:
         """Return folders that contain every path where ``op`` may be allowed."""
         allowing = [rule for rule in self.rules if op in rule.flags]
         targets = {ROOT if rule.glob.is_negated else rule.target or ROOT for rule in allowing}
-        found = {path for target in targets for path in spellings(target)}
+        found = {path for target in targets for path in unicode_spellings(target)}
         return {*found, *map(private_store_path, found & self.private_roots)}
 
 
