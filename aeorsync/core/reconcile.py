@@ -159,7 +159,7 @@ def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
     return _apply_policy(_DOWNLOAD, policy)
 
 
-def is_same(one: State | None, other: State | None) -> bool:
+def has_same_content(one: State | None, other: State | None) -> bool:
     """Whether two states have equal kind and content; times and the executable bit may differ."""
     if one is None or other is None:
         return one is other
@@ -177,7 +177,7 @@ def _decide(
         return _push_local_state(local)
     if local is None or remote is None:
         return _decide_one_side_deleted(local)
-    if is_same(local, remote):
+    if has_same_content(local, remote):
         return _decide_same_content(synced, local, remote, direction)
     return _decide_different_content(synced, local, remote)
 
@@ -213,12 +213,12 @@ def _decide_different_content(synced: State | None, local: State, remote: State)
     if Kind.DIRECTORY in {local.kind, remote.kind}:
         return _CLASH
     is_new_file = synced is None and local.kind is remote.kind is Kind.FILE
-    if is_same(local, _EMPTY_FILE if is_new_file else synced):
+    if has_same_content(local, _EMPTY_FILE if is_new_file else synced):
         return _DOWNLOAD
-    if is_new_file and is_same(remote, _EMPTY_FILE):
+    if is_new_file and has_same_content(remote, _EMPTY_FILE):
         # Only the server knows whether it was created empty or emptied (`core.merge`).
         return Decision(Verb.UPLOAD, Base.NOTHING)
-    if is_same(remote, synced):
+    if has_same_content(remote, synced):
         return Decision(Verb.UPLOAD, Base.REMOTE)
     return Decision(Verb.UPLOAD, _conflict_base(synced), is_conflict=True)
 

@@ -14,7 +14,7 @@ from aeorsync.core.reconcile import (
     Reason,
     State,
     Verb,
-    is_same,
+    has_same_content,
     reconcile,
 )
 from aeorsync.core.versions import Kind
@@ -88,22 +88,22 @@ def test_the_sides_are_treated_alike() -> None:
         if one.is_conflict or other.is_conflict:
             assert one == other, (agreed, local, remote)
         # Where nobody can tell whose times are right, the server's are.
-        elif local is None or remote is None or not is_same(local, remote):
+        elif local is None or remote is None or not has_same_content(local, remote):
             assert other.verb is MIRROR.get(one.verb, one.verb), (agreed, local, remote)
 
 
 def test_equal_contents_are_never_in_conflict() -> None:
     for agreed, local, remote, _, decision in decisions():
         is_clash = decision.is_conflict or decision.reason is Reason.CLASH
-        assert not (is_same(local, remote) and is_clash), (agreed, local, remote)
+        assert not (has_same_content(local, remote) and is_clash), (agreed, local, remote)
 
 
 def test_only_files_unchanged_since_the_last_sync_are_deleted() -> None:
     for agreed, local, remote, _, decision in decisions():
         if decision.verb is Verb.DELETE_LOCAL:
-            assert (remote, is_same(local, agreed)) == (None, True), (agreed, local)
+            assert (remote, has_same_content(local, agreed)) == (None, True), (agreed, local)
         if decision.verb is Verb.DELETE_REMOTE:
-            assert (local, is_same(remote, agreed)) == (None, True), (agreed, remote)
+            assert (local, has_same_content(remote, agreed)) == (None, True), (agreed, remote)
 
 
 @pytest.mark.parametrize("policy", POLICIES, ids=str)

@@ -17,7 +17,7 @@ from aeorsync.core.reconcile import (
     Policy,
     Reason,
     Verb,
-    is_same,
+    has_same_content,
     reconcile,
     reconcile_after_rollback,
     reconcile_unseen,
@@ -349,7 +349,7 @@ class _PathStates(NamedTuple):
         if reported is None:
             return synced.base
         # The synced version may have been committed again, and have a different ETag now.
-        if is_same(reported.state, synced.state):
+        if has_same_content(reported.state, synced.state):
             return reported.base
         again = {
             loser.version: loser.etag
