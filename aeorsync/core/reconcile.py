@@ -68,7 +68,7 @@ FOLDER = State(Kind.DIRECTORY)
 _EMPTY_FILE = State(Kind.FILE, NO_BYTES)
 
 
-class Verb(Enum):
+class Action(Enum):
     """An action on a path."""
 
     NOTHING = "nothing"
@@ -109,19 +109,19 @@ class Policy(NamedTuple):
 class Decision(NamedTuple):
     """The action on a path, with its details."""
 
-    verb: Verb
+    verb: Action
     # For an upload or a remote deletion: the state on which it is based.
     base: Base = Base.SYNCED
     is_conflict: bool = False  # for an upload: whether the server will then have two versions
-    reason: Reason | None = None  # for `Verb.KEEP`: why both sides stay as they are
+    reason: Reason | None = None  # for `Action.KEEP`: why both sides stay as they are
 
 
-_NOTHING = Decision(Verb.NOTHING)
-_DOWNLOAD = Decision(Verb.DOWNLOAD)
-_UPLOAD = Decision(Verb.UPLOAD)
-_CLASH = Decision(Verb.KEEP, reason=Reason.CLASH)
-_LOCAL_CHANGE = Decision(Verb.KEEP, reason=Reason.LOCAL_CHANGE)
-_REMOTE_CHANGE = Decision(Verb.KEEP, reason=Reason.REMOTE_CHANGE)
+_NOTHING = Decision(Action.NOTHING)
+_DOWNLOAD = Decision(Action.DOWNLOAD)
+_UPLOAD = Decision(Action.UPLOAD)
+_CLASH = Decision(Action.KEEP, reason=Reason.CLASH)
+_LOCAL_CHANGE = Decision(Action.KEEP, reason=Reason.LOCAL_CHANGE)
+_REMOTE_CHANGE = Decision(Action.KEEP, reason=Reason.REMOTE_CHANGE)
 
 
 def reconcile(
@@ -155,7 +155,7 @@ def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
     ``remote`` is the state that the server reports, or None if it only has the synced state.
     """
     if remote is None:
-        return Decision(Verb.KEEP, reason=Reason.NOT_SEEN)
+        return Decision(Action.KEEP, reason=Reason.NOT_SEEN)
     return _apply_policy(_DOWNLOAD, policy)
 
 
@@ -172,7 +172,7 @@ def _decide(
     if local == remote:
         return _NOTHING if local == synced else _decide_equal_states(local)
     if local == synced:
-        return Decision(Verb.DELETE_LOCAL) if remote is None else _DOWNLOAD
+        return Decision(Action.DELETE_LOCAL) if remote is None else _DOWNLOAD
     if remote == synced:
         return _push_local_state(local)
     if local is None or remote is None:
@@ -183,16 +183,16 @@ def _decide(
 
 
 def _decide_equal_states(both: State | None) -> Decision:
-    return Decision(Verb.FORGET if both is None else Verb.RECORD)
+    return Decision(Action.FORGET if both is None else Action.RECORD)
 
 
 def _push_local_state(local: State | None) -> Decision:
-    return Decision(Verb.DELETE_REMOTE) if local is None else _UPLOAD
+    return Decision(Action.DELETE_REMOTE) if local is None else _UPLOAD
 
 
 def _decide_one_side_deleted(local: State | None) -> Decision:
     """Handle a path that one side deleted while the other side has a newer version."""
-    return _DOWNLOAD if local is None else Decision(Verb.UPLOAD, Base.NOTHING)
+    return _DOWNLOAD if local is None else Decision(Action.UPLOAD, Base.NOTHING)
 
 
 def _decide_same_content(
@@ -205,7 +205,7 @@ def _decide_same_content(
         ours = local.executable != synced.executable
     else:
         ours = remote.mtime_ns == synced.mtime_ns
-    return Decision(Verb.UPLOAD, Base.REMOTE) if ours else _DOWNLOAD
+    return Decision(Action.UPLOAD, Base.REMOTE) if ours else _DOWNLOAD
 
 
 def _decide_different_content(synced: State | None, local: State, remote: State) -> Decision:
@@ -217,10 +217,10 @@ def _decide_different_content(synced: State | None, local: State, remote: State)
         return _DOWNLOAD
     if is_new_file and has_same_content(remote, _EMPTY_FILE):
         # Only the server knows whether it was created empty or emptied (`core.merge`).
-        return Decision(Verb.UPLOAD, Base.NOTHING)
+        return Decision(Action.UPLOAD, Base.NOTHING)
     if has_same_content(remote, synced):
-        return Decision(Verb.UPLOAD, Base.REMOTE)
-    return Decision(Verb.UPLOAD, _conflict_base(synced), is_conflict=True)
+        return Decision(Action.UPLOAD, Base.REMOTE)
+    return Decision(Action.UPLOAD, _conflict_base(synced), is_conflict=True)
 
 
 def _conflict_base(synced: State | None) -> Base:
@@ -234,13 +234,13 @@ def _apply_policy(decision: Decision, policy: Policy) -> Decision:
     pulls = policy.direction is not Direction.PUSH
     pushes = policy.direction is not Direction.PULL
     match decision.verb:
-        case Verb.DOWNLOAD:
+        case Action.DOWNLOAD:
             return decision if pulls else _REMOTE_CHANGE
-        case Verb.DELETE_LOCAL:
+        case Action.DELETE_LOCAL:
             return decision if pulls and policy.delete_local else _REMOTE_CHANGE
-        case Verb.UPLOAD:
+        case Action.UPLOAD:
             return decision if pushes else _LOCAL_CHANGE
-        case Verb.DELETE_REMOTE:
+        case Action.DELETE_REMOTE:
             return decision if pushes and policy.delete_remote else _LOCAL_CHANGE
-        case Verb.NOTHING | Verb.RECORD | Verb.FORGET | Verb.KEEP:
+        case Action.NOTHING | Action.RECORD | Action.FORGET | Action.KEEP:
             return decision

@@ -13,7 +13,7 @@ from aeorsync.core.reconcile import (
     Policy,
     Reason,
     State,
-    Verb,
+    Action,
     has_same_content,
     reconcile,
 )
@@ -57,19 +57,19 @@ def after(
 ) -> tuple[State | None, State | None, State | None]:
     """Return the synced, local and remote states after the action."""
     return {
-        Verb.DOWNLOAD: (remote, remote, remote),
-        Verb.UPLOAD: (local, local, local),
-        Verb.DELETE_LOCAL: (None, None, remote),
-        Verb.DELETE_REMOTE: (None, local, None),
-        Verb.RECORD: (local, local, remote),
-        Verb.FORGET: (None, local, remote),
+        Action.DOWNLOAD: (remote, remote, remote),
+        Action.UPLOAD: (local, local, local),
+        Action.DELETE_LOCAL: (None, None, remote),
+        Action.DELETE_REMOTE: (None, local, None),
+        Action.RECORD: (local, local, remote),
+        Action.FORGET: (None, local, remote),
     }.get(decision.verb, (agreed, local, remote))
 
 
 def test_decision_loses_no_content_that_only_one_side_has() -> None:
     for agreed, local, remote, _, decision in decisions():
         _, here, there = after(decision, agreed, local, remote)
-        beside = remote if decision.verb is Verb.UPLOAD and decision.is_conflict else None
+        beside = remote if decision.verb is Action.UPLOAD and decision.is_conflict else None
         # What both sides agreed on is what one of them edited or deleted on purpose.
         assert contents(local, remote) <= contents(here, there, beside, agreed), decision
 
@@ -77,7 +77,7 @@ def test_decision_loses_no_content_that_only_one_side_has() -> None:
 def test_reconciling_again_after_the_action_does_nothing() -> None:
     for *states, policy, decision in decisions():
         again = reconcile(*after(decision, *states), policy)
-        assert again == decision if decision.verb is Verb.KEEP else again.verb is Verb.NOTHING, (
+        assert again == decision if decision.verb is Action.KEEP else again.verb is Action.NOTHING, (
             states
         )
 
@@ -100,9 +100,9 @@ def test_equal_contents_are_never_in_conflict() -> None:
 
 def test_only_files_unchanged_since_the_last_sync_are_deleted() -> None:
     for agreed, local, remote, _, decision in decisions():
-        if decision.verb is Verb.DELETE_LOCAL:
+        if decision.verb is Action.DELETE_LOCAL:
             assert (remote, has_same_content(local, agreed)) == (None, True), (agreed, local)
-        if decision.verb is Verb.DELETE_REMOTE:
+        if decision.verb is Action.DELETE_REMOTE:
             assert (local, has_same_content(remote, agreed)) == (None, True), (agreed, remote)
 
 
@@ -110,9 +110,9 @@ def test_only_files_unchanged_since_the_last_sync_are_deleted() -> None:
 def test_decision_respects_the_sync_direction(policy: Policy) -> None:
     verbs = {decision.verb for *_, its, decision in decisions() if its == policy}
     pulls, pushes = policy.direction is not Direction.PUSH, policy.direction is not Direction.PULL
-    assert (Verb.DOWNLOAD in verbs, Verb.UPLOAD in verbs) == (pulls, pushes)
-    assert (Verb.DELETE_LOCAL in verbs) == (pulls and policy.delete_local)
-    assert (Verb.DELETE_REMOTE in verbs) == (pushes and policy.delete_remote)
+    assert (Action.DOWNLOAD in verbs, Action.UPLOAD in verbs) == (pulls, pushes)
+    assert (Action.DELETE_LOCAL in verbs) == (pulls and policy.delete_local)
+    assert (Action.DELETE_REMOTE in verbs) == (pushes and policy.delete_remote)
 
 
 def test_a_change_on_one_side_never_waits_where_everything_is_allowed() -> None:
@@ -120,15 +120,15 @@ def test_a_change_on_one_side_never_waits_where_everything_is_allowed() -> None:
         given, taken = (
             reconcile(agreed, *two, EVERYTHING) for two in itertools.permutations((other, agreed))
         )
-        assert given.verb is (Verb.UPLOAD if other else Verb.DELETE_REMOTE)
+        assert given.verb is (Action.UPLOAD if other else Action.DELETE_REMOTE)
         assert taken.verb is MIRROR[given.verb]
 
 
 MIRROR = {
-    Verb.DOWNLOAD: Verb.UPLOAD,
-    Verb.UPLOAD: Verb.DOWNLOAD,
-    Verb.DELETE_LOCAL: Verb.DELETE_REMOTE,
-    Verb.DELETE_REMOTE: Verb.DELETE_LOCAL,
+    Action.DOWNLOAD: Action.UPLOAD,
+    Action.UPLOAD: Action.DOWNLOAD,
+    Action.DELETE_LOCAL: Action.DELETE_REMOTE,
+    Action.DELETE_REMOTE: Action.DELETE_LOCAL,
 }
 
 
@@ -145,21 +145,21 @@ TOUCHED = State(Kind.FILE, b"old", mtime_ns=9)
 @pytest.mark.parametrize(
     ("agreed", "local", "remote", "expected"),
     [
-        (OLD, MINE, THEIRS, Decision(Verb.UPLOAD, Base.SYNCED, is_conflict=True)),
-        (None, MINE, THEIRS, Decision(Verb.UPLOAD, Base.NOTHING, is_conflict=True)),
-        (FOLDER, MINE, THEIRS, Decision(Verb.UPLOAD, Base.NOTHING, is_conflict=True)),
-        (OLD, MINE, None, Decision(Verb.UPLOAD, Base.NOTHING)),
-        (OLD, None, THEIRS, Decision(Verb.DOWNLOAD)),
-        (OLD, None, TOUCHED, Decision(Verb.DOWNLOAD)),
-        (OLD, TOUCHED, None, Decision(Verb.UPLOAD, Base.NOTHING)),
-        (OLD, MINE, TOUCHED, Decision(Verb.UPLOAD, Base.REMOTE)),
-        (OLD, TOUCHED, THEIRS, Decision(Verb.DOWNLOAD)),
-        (None, OLD, TOUCHED, Decision(Verb.DOWNLOAD)),
-        (OLD, None, None, Decision(Verb.FORGET)),
-        (None, OLD, OLD, Decision(Verb.RECORD)),
-        (None, FOLDER, THEIRS, Decision(Verb.KEEP, reason=Reason.CLASH)),
-        (OLD, FOLDER, OLD, Decision(Verb.UPLOAD)),
-        (OLD, OLD, FOLDER, Decision(Verb.DOWNLOAD)),
+        (OLD, MINE, THEIRS, Decision(Action.UPLOAD, Base.SYNCED, is_conflict=True)),
+        (None, MINE, THEIRS, Decision(Action.UPLOAD, Base.NOTHING, is_conflict=True)),
+        (FOLDER, MINE, THEIRS, Decision(Action.UPLOAD, Base.NOTHING, is_conflict=True)),
+        (OLD, MINE, None, Decision(Action.UPLOAD, Base.NOTHING)),
+        (OLD, None, THEIRS, Decision(Action.DOWNLOAD)),
+        (OLD, None, TOUCHED, Decision(Action.DOWNLOAD)),
+        (OLD, TOUCHED, None, Decision(Action.UPLOAD, Base.NOTHING)),
+        (OLD, MINE, TOUCHED, Decision(Action.UPLOAD, Base.REMOTE)),
+        (OLD, TOUCHED, THEIRS, Decision(Action.DOWNLOAD)),
+        (None, OLD, TOUCHED, Decision(Action.DOWNLOAD)),
+        (OLD, None, None, Decision(Action.FORGET)),
+        (None, OLD, OLD, Decision(Action.RECORD)),
+        (None, FOLDER, THEIRS, Decision(Action.KEEP, reason=Reason.CLASH)),
+        (OLD, FOLDER, OLD, Decision(Action.UPLOAD)),
+        (OLD, OLD, FOLDER, Decision(Action.DOWNLOAD)),
     ],
 )
 def test_decisions_match_the_expected_table(

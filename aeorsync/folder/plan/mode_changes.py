@@ -7,7 +7,7 @@ not compare them, and they are considered only where it finds both sides equal.
 from msgspec.structs import replace
 
 from aeorsync.core.modes import READ_BITS
-from aeorsync.core.reconcile import Base, Decision, Direction, Verb
+from aeorsync.core.reconcile import Base, Decision, Direction, Action
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.permissions import Permissions
@@ -32,9 +32,9 @@ def decide_mode(
         and remote_permissions.shared != synced.permissions.shared
         and direction is not Direction.PUSH
     ):
-        return Decision(Verb.DOWNLOAD)
+        return Decision(Action.DOWNLOAD)
     if change is not None and change.has_new_mode and direction is not Direction.PULL:
-        return Decision(Verb.UPLOAD, Base.SYNCED if reported is None else Base.REMOTE)
+        return Decision(Action.UPLOAD, Base.SYNCED if reported is None else Base.REMOTE)
     return None
 
 

@@ -16,7 +16,7 @@ from aeorsync.core.reconcile import (
     Direction,
     Policy,
     Reason,
-    Verb,
+    Action,
     has_same_content,
     reconcile,
     reconcile_after_rollback,
@@ -126,11 +126,11 @@ class Planner:
             decision = reconcile_after_rollback(local_state, remote_state, self._policy)
         else:
             decision = reconcile(before, local_state, remote_state, self._policy)
-        if decision.verb in {Verb.NOTHING, Verb.RECORD} and local_state is not None:
+        if decision.verb in {Action.NOTHING, Action.RECORD} and local_state is not None:
             decision = decide_mode(synced, change, known, self._policy.direction) or decision
-        if decision.verb is Verb.DELETE_REMOTE and not _was_deleted(synced, change, known):
+        if decision.verb is Action.DELETE_REMOTE and not _was_deleted(synced, change, known):
             decision = reconcile_unseen(remote_state if known else None, self._policy)
-        is_deleted = decision.verb is Verb.DOWNLOAD and self._is_deleted(path, known)
+        is_deleted = decision.verb is Action.DOWNLOAD and self._is_deleted(path, known)
         if is_deleted:
             # The copy of this version was deleted locally, and the other version remotely.
             known, decision = None, reconcile(before, local_state, None, self._policy)
@@ -140,11 +140,11 @@ class Planner:
             self._git_bookkeeping[path] = _PathStates(synced, change, known)
             return
         self._add_step(path, decision, _PathStates(synced, change, known))
-        if decision.verb is Verb.DOWNLOAD and known is not None:
+        if decision.verb is Action.DOWNLOAD and known is not None:
             known = self._without_deleted(path, synced, change, known)
         is_shown = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report. A skipped change stays pending.
-        is_done = is_shown and decision.verb not in {Verb.UPLOAD, Verb.KEEP}
+        is_done = is_shown and decision.verb not in {Action.UPLOAD, Action.KEEP}
         if is_done and not (is_deleted or reported is UNCHANGED):
             self._plan.conflict_updates[path] = known
 
@@ -203,7 +203,7 @@ class Planner:
                 program_files.head_log(path) in uploaded
                 or self._policy.direction is Direction.PUSH
             )
-            verb = Verb.UPLOAD if ours else Verb.DOWNLOAD
+            verb = Action.UPLOAD if ours else Action.DOWNLOAD
             self._add_step(path, Decision(verb, Base.REMOTE), states)
 
     def add_copy(self, change: LocalChange, copy: ConflictCopy) -> None:
@@ -224,23 +224,23 @@ class Planner:
     def _add_step(self, path: str, decision: Decision, states: "_PathStates") -> None:
         plan = self._plan
         match decision.verb:
-            case Verb.NOTHING | Verb.RECORD:
+            case Action.NOTHING | Action.RECORD:
                 plan.state_updates[path] = keep_mode(
                     states.new_synced_state(), states.synced, states.change
                 )
-            case Verb.FORGET:
+            case Action.FORGET:
                 plan.state_updates[path] = None
-            case Verb.DOWNLOAD:
+            case Action.DOWNLOAD:
                 plan.downloads.append(states.download_step(path))
-            case Verb.UPLOAD if path in self._not_to_upload:
+            case Action.UPLOAD if path in self._not_to_upload:
                 self.skipped.add(path)
-            case Verb.UPLOAD:
+            case Action.UPLOAD:
                 plan.uploads.append(states.upload_step(path, decision))
-            case Verb.DELETE_LOCAL:
+            case Action.DELETE_LOCAL:
                 plan.local_deletes.append(DeleteLocal(path, states.required_fingerprint))
-            case Verb.DELETE_REMOTE:
+            case Action.DELETE_REMOTE:
                 plan.remote_deletes.append(states.remote_delete_step(path, decision))
-            case Verb.KEEP:
+            case Action.KEEP:
                 assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_PROBLEM_MESSAGES[decision.reason]))
 
