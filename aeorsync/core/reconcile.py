@@ -89,7 +89,7 @@ class Base(Enum):
     NOTHING = "nothing"
 
 
-class Reason(Enum):
+class KeepReason(Enum):
     """The reason why both sides are left unchanged."""
 
     NOT_SEEN = "not seen here, and nobody is known to have deleted it"
@@ -113,15 +113,15 @@ class Decision(NamedTuple):
     # For an upload or a remote deletion: the state on which it is based.
     base: Base = Base.SYNCED
     is_conflict: bool = False  # for an upload: whether the server will then have two versions
-    reason: Reason | None = None  # for `Action.KEEP`: why both sides stay as they are
+    reason: KeepReason | None = None  # for `Action.KEEP`: why both sides stay as they are
 
 
 _NOTHING = Decision(Action.NOTHING)
 _DOWNLOAD = Decision(Action.DOWNLOAD)
 _UPLOAD = Decision(Action.UPLOAD)
-_CLASH = Decision(Action.KEEP, reason=Reason.CLASH)
-_LOCAL_CHANGE = Decision(Action.KEEP, reason=Reason.LOCAL_CHANGE)
-_REMOTE_CHANGE = Decision(Action.KEEP, reason=Reason.REMOTE_CHANGE)
+_CLASH = Decision(Action.KEEP, reason=KeepReason.CLASH)
+_LOCAL_CHANGE = Decision(Action.KEEP, reason=KeepReason.LOCAL_CHANGE)
+_REMOTE_CHANGE = Decision(Action.KEEP, reason=KeepReason.REMOTE_CHANGE)
 
 
 def reconcile(
@@ -155,7 +155,7 @@ def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
     ``remote`` is the state that the server reports, or None if it only has the synced state.
     """
     if remote is None:
-        return Decision(Action.KEEP, reason=Reason.NOT_SEEN)
+        return Decision(Action.KEEP, reason=KeepReason.NOT_SEEN)
     return _apply_policy(_DOWNLOAD, policy)
 
 

@@ -11,7 +11,7 @@ from aeorsync.core.reconcile import (
     Decision,
     Direction,
     Policy,
-    Reason,
+    KeepReason,
     State,
     Action,
     has_same_content,
@@ -94,7 +94,7 @@ def test_the_sides_are_treated_alike() -> None:
 
 def test_equal_contents_are_never_in_conflict() -> None:
     for agreed, local, remote, _, decision in decisions():
-        is_clash = decision.is_conflict or decision.reason is Reason.CLASH
+        is_clash = decision.is_conflict or decision.reason is KeepReason.CLASH
         assert not (has_same_content(local, remote) and is_clash), (agreed, local, remote)
 
 
@@ -157,7 +157,7 @@ TOUCHED = State(Kind.FILE, b"old", mtime_ns=9)
         (None, OLD, TOUCHED, Decision(Action.DOWNLOAD)),
         (OLD, None, None, Decision(Action.FORGET)),
         (None, OLD, OLD, Decision(Action.RECORD)),
-        (None, FOLDER, THEIRS, Decision(Action.KEEP, reason=Reason.CLASH)),
+        (None, FOLDER, THEIRS, Decision(Action.KEEP, reason=KeepReason.CLASH)),
         (OLD, FOLDER, OLD, Decision(Action.UPLOAD)),
         (OLD, OLD, FOLDER, Decision(Action.DOWNLOAD)),
     ],

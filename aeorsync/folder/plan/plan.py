@@ -15,7 +15,7 @@ from aeorsync.core.reconcile import (
     Decision,
     Direction,
     Policy,
-    Reason,
+    KeepReason,
     Action,
     has_same_content,
     reconcile,
@@ -53,25 +53,25 @@ class _Unchanged:
 
 UNCHANGED: Final = _Unchanged()
 _PROBLEM_MESSAGES: Final = {
-    Reason.NOT_SEEN: (
+    KeepReason.NOT_SEEN: (
         ProblemReason.DISK,
         "it is missing locally, but no deletion was detected; the server keeps it",
     ),
-    Reason.LOCAL_CHANGE: (
+    KeepReason.LOCAL_CHANGE: (
         ProblemReason.LOCAL_CHANGE,
         (
             "it was changed locally, but local changes are not uploaded; both sides stay as they "
             "are"
         ),
     ),
-    Reason.REMOTE_CHANGE: (
+    KeepReason.REMOTE_CHANGE: (
         ProblemReason.REMOTE_CHANGE,
         (
             "it was changed on the server, but remote changes are not downloaded; both sides "
             "stay as they are"
         ),
     ),
-    Reason.CLASH: (
+    KeepReason.CLASH: (
         ProblemReason.CLASH,
         "it is a folder on one side but not on the other; both were kept. Rename one of them",
     ),
@@ -134,7 +134,7 @@ class Planner:
         if is_deleted:
             # The copy of this version was deleted locally, and the other version remotely.
             known, decision = None, reconcile(before, local_state, None, self._policy)
-        if decision.reason is Reason.REMOTE_CHANGE and remote_state is None:
+        if decision.reason is KeepReason.REMOTE_CHANGE and remote_state is None:
             self._kept.add(path)
         if decision.is_conflict and program_files.is_git_bookkeeping(path):
             self._git_bookkeeping[path] = _PathStates(synced, change, known)
@@ -375,7 +375,7 @@ def _report_replaced_folders(plan: Plan) -> None:
             if clashes.isdisjoint(path_and_ancestors(upload.path))
         ]
         plan.problems += [
-            Problem(path, *_PROBLEM_MESSAGES[Reason.CLASH]) for path in sorted(clashes)
+            Problem(path, *_PROBLEM_MESSAGES[KeepReason.CLASH]) for path in sorted(clashes)
         ]
 
 
