@@ -98,7 +98,7 @@ class KeepReason(Enum):
     CLASH = "a folder on one side and something else on the other"
 
 
-class Policy(NamedTuple):
+class SyncPolicy(NamedTuple):
     """The actions that the folder's settings allow."""
 
     direction: Direction = Direction.BOTH
@@ -125,7 +125,7 @@ _REMOTE_CHANGE = Decision(Action.KEEP, reason=KeepReason.REMOTE_CHANGE)
 
 
 def reconcile(
-    synced: State | None, local: State | None, remote: State | None, policy: Policy
+    synced: State | None, local: State | None, remote: State | None, policy: SyncPolicy
 ) -> Decision:
     """Decide the action for one path. Every combination of states has a result.
 
@@ -135,7 +135,7 @@ def reconcile(
 
 
 def reconcile_after_rollback(
-    local: State | None, remote: State | None, policy: Policy
+    local: State | None, remote: State | None, policy: SyncPolicy
 ) -> Decision:
     """Decide the action for a path whose synced state the server has never seen.
 
@@ -149,7 +149,7 @@ def reconcile_after_rollback(
     return _apply_policy(_push_local_state(local), policy)
 
 
-def reconcile_unseen(remote: State | None, policy: Policy) -> Decision:
+def reconcile_unseen(remote: State | None, policy: SyncPolicy) -> Decision:
     """Decide the action for a path that is missing locally but was not deleted.
 
     ``remote`` is the state that the server reports, or None if it only has the synced state.
@@ -230,7 +230,7 @@ def _conflict_base(synced: State | None) -> Base:
     return Base.SYNCED
 
 
-def _apply_policy(decision: Decision, policy: Policy) -> Decision:
+def _apply_policy(decision: Decision, policy: SyncPolicy) -> Decision:
     pulls = policy.direction is not Direction.PUSH
     pushes = policy.direction is not Direction.PULL
     match decision.verb:

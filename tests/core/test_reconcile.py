@@ -10,7 +10,7 @@ from aeorsync.core.reconcile import (
     Base,
     Decision,
     Direction,
-    Policy,
+    SyncPolicy,
     KeepReason,
     State,
     Action,
@@ -32,16 +32,16 @@ STATES = [
     ),
 ]
 POLICIES = [
-    Policy(direction, delete_local, delete_remote)
+    SyncPolicy(direction, delete_local, delete_remote)
     for direction in Direction
     for delete_local in (True, False)
     for delete_remote in (True, False)
 ]
-EVERYTHING = Policy()
+EVERYTHING = SyncPolicy()
 
 
 @cache
-def decisions() -> list[tuple[State | None, State | None, State | None, Policy, Decision]]:
+def decisions() -> list[tuple[State | None, State | None, State | None, SyncPolicy, Decision]]:
     """Every combination of three states, with everything allowed and under another policy."""
     others = itertools.cycle(one for one in POLICIES if one != EVERYTHING)
     cases = itertools.product(STATES, repeat=3)
@@ -107,7 +107,7 @@ def test_only_files_unchanged_since_the_last_sync_are_deleted() -> None:
 
 
 @pytest.mark.parametrize("policy", POLICIES, ids=str)
-def test_decision_respects_the_sync_direction(policy: Policy) -> None:
+def test_decision_respects_the_sync_direction(policy: SyncPolicy) -> None:
     verbs = {decision.verb for *_, its, decision in decisions() if its == policy}
     pulls, pushes = policy.direction is not Direction.PUSH, policy.direction is not Direction.PULL
     assert (Action.DOWNLOAD in verbs, Action.UPLOAD in verbs) == (pulls, pushes)

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import count
 
-from aeorsync.core.reconcile import FOLDER, Policy, State
+from aeorsync.core.reconcile import FOLDER, SyncPolicy, State
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT as FOLDER_LOOK
 from aeorsync.folder.model.local import Content, Fingerprint, LocalChange, SyncedState
@@ -102,7 +102,7 @@ class Client:
 
     server: Server
     chance: random.Random
-    policy: Policy = field(default_factory=Policy)
+    policy: SyncPolicy = field(default_factory=SyncPolicy)
     tree: Tree = field(default_factory=dict)
     agreed: dict[str, SyncedState] = field(default_factory=dict)
     clashes: set[str] = field(default_factory=set)

@@ -14,7 +14,7 @@ from aeorsync.core.reconcile import (
     Base,
     Decision,
     Direction,
-    Policy,
+    SyncPolicy,
     KeepReason,
     Action,
     has_same_content,
@@ -86,7 +86,7 @@ class Planner:
     """
 
     def __init__(
-        self, policy: Policy, conflicted: Container[str] = (), not_to_upload: Container[str] = ()
+        self, policy: SyncPolicy, conflicted: Container[str] = (), not_to_upload: Container[str] = ()
     ) -> None:
         self.skipped: set[str] = set()
         self._not_to_upload = not_to_upload

@@ -9,7 +9,7 @@ from collections.abc import Container, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.core.reconcile import Policy
+from aeorsync.core.reconcile import SyncPolicy
 from aeorsync.core.versions import Kind
 from aeorsync.errors import StaleError
 from aeorsync.folder.context import PassContext
@@ -86,7 +86,7 @@ class _PlanBuilder:
         # Each path is removed from this copy once it is planned or postponed.
         local_changes = dict(self._verified.local.changes)
         withheld_paths, growing = self._not_to_upload(local_changes)
-        policy = Policy(options.direction, options.delete_local, options.delete_remote)
+        policy = SyncPolicy(options.direction, options.delete_local, options.delete_remote)
         planner = Planner(policy, self._changes.conflicted, withheld_paths.keys() | growing)
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
         own_data = exclusions.find_remote_own_data(self._ledger, dict(pending), is_all=is_all)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.core.reconcile import Policy
+from aeorsync.core.reconcile import SyncPolicy
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import ConflictCopy, Fingerprint, LocalChange, SyncedState
@@ -14,7 +14,7 @@ AGREED = SyncedState(LOOK, 1, b"old", b"", "etag", "v1")
 
 
 def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() -> None:
-    planner = Planner(Policy())
+    planner = Planner(SyncPolicy())
     copy = ConflictCopy("plan", "v2", "etag", b"two", LOOK)
     planner.add_copy(LocalChange("plan (conflict)", None, copy=copy), copy)
     # Released servers show this version when another user has deleted the main one.
@@ -24,7 +24,7 @@ def test_a_version_deleted_as_a_conflict_copy_is_not_downloaded_as_the_file() ->
 
 @pytest.mark.parametrize("was_asked_for", [True, False])
 def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool) -> None:
-    planner = Planner(Policy())
+    planner = Planner(SyncPolicy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=was_asked_for)
     planner.add("plan", AGREED, gone, UNCHANGED)
     plan = planner.finish()
@@ -33,7 +33,7 @@ def test_only_paths_confirmed_missing_by_name_are_deleted(*, was_asked_for: bool
 
 
 def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
-    planner = Planner(Policy())
+    planner = Planner(SyncPolicy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=True)
     planner.add("plan", AGREED, gone, RemoteState(Kind.FILE, b"old", 3, mtime_ns=1, version="v9"))
     plan = planner.finish()
@@ -42,7 +42,7 @@ def test_another_version_of_the_same_bytes_is_not_deleted() -> None:
 
 
 def test_a_deletion_does_not_cover_an_identical_concurrent_version() -> None:
-    planner = Planner(Policy())
+    planner = Planner(SyncPolicy())
     gone = LocalChange("plan", None, AGREED, was_looked_up=True)
     wider = RemoteState(
         Kind.FILE, b"old", 3, mtime_ns=1, version=AGREED.version, base="and another one"
