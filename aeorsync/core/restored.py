@@ -12,7 +12,7 @@ RESTORED: Final = b"restored".ljust(HASH_SIZE, b"\0")
 """The base of a restored version. No known content has this hash, so merging ignores it."""
 
 
-def modified_s(version: Version) -> int:
+def effective_mtime_s(version: Version) -> int:
     """Return the modification time in seconds, or the restore time for a restored file."""
     seconds = version.mtime // 1_000_000_000
     return max(seconds, version.updated // 1000) if version.base == RESTORED else seconds

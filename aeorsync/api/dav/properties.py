@@ -22,7 +22,7 @@ from aeorsync.api.dav.resources import Resource, format_href, tag
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
-from aeorsync.core.restored import modified_s
+from aeorsync.core.restored import effective_mtime_s
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.dates import print_date
 from aeorsync.wire.limits import KIB
@@ -208,7 +208,7 @@ def _default_properties(resource: Resource) -> str:
     if version is None:
         return "<D:resourcetype><D:collection/></D:resourcetype>"
     dates = (
-        f"<D:getlastmodified>{_date(modified_s(version))}</D:getlastmodified>"
+        f"<D:getlastmodified>{_date(effective_mtime_s(version))}</D:getlastmodified>"
         f"<D:creationdate>{_iso_date(version.created // 1000)}</D:creationdate>"
     )
     if resource.is_folder:
@@ -242,7 +242,7 @@ def _media_type(resource: Resource) -> str | None:
 
 def _modified(resource: Resource) -> str | None:
     version = resource.version
-    return None if version is None else _date(modified_s(version))
+    return None if version is None else _date(effective_mtime_s(version))
 
 
 def _creation(resource: Resource) -> str | None:

@@ -32,7 +32,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, join, parent, to_key
-from aeorsync.core.restored import modified_s
+from aeorsync.core.restored import effective_mtime_s
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.storage.tree.views import Child, View
@@ -186,7 +186,7 @@ def tag(version: Version) -> str:
 
 def validators(version: Version) -> Validators:
     """Return the ETag and date with which a client validates its copy of a file."""
-    return Validators(tag(version), modified_s(version), is_date_user_supplied=True)
+    return Validators(tag(version), effective_mtime_s(version), is_date_user_supplied=True)
 
 
 def at(view: View, path: TreePath, access: Access) -> Resource | None:
