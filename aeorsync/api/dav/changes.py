@@ -39,7 +39,7 @@ from aeorsync.api.web.problems import MediaTypeError, MethodError
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.restored import RESTORED
+from aeorsync.core.restored import RESTORED_BASE
 from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import (
     BadRequestError,
@@ -194,7 +194,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
         there = view.sight(path)
         base = Client(call, view).base(path, names_etag=_names_etag(headers, gate.tags, there))
     # A restored file may have this very mtime, and still show another date.
-    states_again = mtime is not None and there is not None and there.winner.base == RESTORED
+    states_again = mtime is not None and there is not None and there.winner.base == RESTORED_BASE
     return path, Conditions(base=base, states_again=states_again)
 
 

@@ -27,7 +27,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.access import EVERYTHING, Op, not_found_error
 from aeorsync.core.paths import TreePath
-from aeorsync.core.restored import RESTORED
+from aeorsync.core.restored import RESTORED_BASE
 from aeorsync.core.versions import Kind, clamp_mtime
 from aeorsync.errors import BadRequestError, FullError, LockedError, PreconditionError
 from aeorsync.runtime.bridge import await_result, run
@@ -218,7 +218,7 @@ async def apply(call: Call, path: TreePath, changes: Sequence[Change]) -> None:
             return
         file = FileState(old.content, old.media_type, runs, date)
         # A restored file may have this very mtime, and still show another date.
-        states_again = mtime is not None and old.base == RESTORED
+        states_again = mtime is not None and old.base == RESTORED_BASE
         conditions = Conditions(base=old.context, states_again=states_again)
         operations.put_file(draft, path, file, conditions)
 

@@ -13,7 +13,7 @@ from itertools import groupby, islice
 from typing import Final, NamedTuple
 
 from aeorsync.core.paths import from_key
-from aeorsync.core.restored import RESTORED
+from aeorsync.core.restored import RESTORED_BASE
 from aeorsync.core.thinning import Span, removable_versions
 from aeorsync.core.versions import Entry, decode_entry
 from aeorsync.storage.commit.given_up import PastVersion
@@ -47,8 +47,8 @@ def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[ReplacedVersion]]
                 found.append((key, data, past))
         if found:
             entry = view.entry(path_key)
-            restored = [past.version.base == RESTORED for _, _, past in found[1:]]
-            restored.append(bool(entry and any(one.base == RESTORED for one in entry.versions)))
+            restored = [past.version.base == RESTORED_BASE for _, _, past in found[1:]]
+            restored.append(bool(entry and any(one.base == RESTORED_BASE for one in entry.versions)))
             pairs = zip(found, restored, strict=True)
             yield path_key, [ReplacedVersion(*row, is_restored) for row, is_restored in pairs]
 
@@ -74,6 +74,6 @@ def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tup
         keep_ms = 1000 * repository.keeps_versions_s(from_key(path_key))
         gone = removable_versions(set(spans), now_ms, keep_ms)
         for one, span in zip(versions, spans, strict=True):
-            is_of_restore = one.is_replaced_by_restore or one.past.version.base == RESTORED
+            is_of_restore = one.is_replaced_by_restore or one.past.version.base == RESTORED_BASE
             if span in gone and not (is_of_restore and now_ms - span.replaced < keep_ms):
                 yield one.key, decode_entry(one.data)

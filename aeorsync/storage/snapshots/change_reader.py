@@ -31,7 +31,7 @@ from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.private.layout import IGNORE_FILE, RECORDS, SEALED_TYPE, SUFFIX
-from aeorsync.core.restored import RESTORED
+from aeorsync.core.restored import RESTORED_BASE
 from aeorsync.core.timeline.changes import FileChange, time_of, without_extension
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
@@ -171,7 +171,7 @@ class ChangeReader:
                 self._add_conflict_or_directory(key, versions)
             elif version.deleted:
                 self._add_tombstone(key, version)
-            elif base and base != version.content.hash and base != RESTORED and version.vector:  # noqa: PLR1714  # hot loop
+            elif base and base != version.content.hash and base != RESTORED_BASE and version.vector:  # noqa: PLR1714  # hot loop
                 # A plain edit, the most common case, is handled here without further calls.
                 when, author = version.stamp >> TICK_BITS, author_of(version.n)
                 last.append(FileChange(when, key, "changed", author, "overwritten"))
@@ -226,7 +226,7 @@ class ChangeReader:
             return
         for incarnation, n in version.vector:
             self._by_dot[incarnation].append(_Predecessor(n, key))
-        if base == RESTORED:
+        if base == RESTORED_BASE:
             self._last.append(change_of(key, version, when, "restored"))
         else:
             self._add_without_base(key, version, when)

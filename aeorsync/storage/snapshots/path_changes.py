@@ -11,7 +11,7 @@ from aeorsync.core.hlc import MAX_STAMP, make_stamp
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
-from aeorsync.core.restored import RESTORED
+from aeorsync.core.restored import RESTORED_BASE
 from aeorsync.core.timeline.changes import Action, FileChange, Harm
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
@@ -223,7 +223,7 @@ def _is_gap(previous: PastVersion, one: PastVersion) -> bool:
 def _arrival(key: bytes, previous: PastVersion | None, one: PastVersion) -> FileChange | None:
     """Return the change that introduced a version, or None if the content is unchanged."""
     version, when = one.version, one.written
-    if version.base == RESTORED:
+    if version.base == RESTORED_BASE:
         return change_of(key, version, when, "restored")
     if previous is None:
         if _is_first(one):
@@ -254,7 +254,7 @@ def _is_save(gone: PastVersion, following: PastVersion) -> bool:
     return (
         0 <= following.written - gone.until < SAVING_MS
         and new.created == old.created
-        and new.base != RESTORED
+        and new.base != RESTORED_BASE
         and new.content.hash != old.content.hash
     )
 

@@ -20,7 +20,7 @@ from aeorsync.core import modes
 from aeorsync.core.auth.access import Access
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, parent, to_key
-from aeorsync.core.restored import RESTORED
+from aeorsync.core.restored import RESTORED_BASE
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes.operations import make_folder
@@ -211,7 +211,7 @@ def restored_base(entry: Entry | None, versions: Sequence[Version]) -> bytes:
     if entry is None or len(versions) > 1 or versions[0].kind != Kind.FILE:
         return b""
     is_other = visible_versions(entry).winner.content.hash != versions[0].content.hash
-    return RESTORED if is_other else b""
+    return RESTORED_BASE if is_other else b""
 
 
 def _is_folder(data: bytes | None) -> bool:
