@@ -27,11 +27,11 @@ def check_schedule(expression: str) -> str:
             "a schedule must have five fields (minute, hour, day, month, weekday), such as 0 "
             "3 * * *"
         )
-    next_ms(expression, 0)
+    next_run_ms(expression, 0)
     return expression
 
 
-def next_ms(expression: str, after_ms: int) -> int:
+def next_run_ms(expression: str, after_ms: int) -> int:
     """Return the first time after ``after_ms`` that matches a cron expression.
 
     Times are milliseconds since the Unix epoch. Raises `BadRequestError` if the expression is

@@ -28,7 +28,7 @@ from aeorsync.cluster.srv_peers import SrvPeers
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import is_loopback
 from aeorsync.core.paths import TreePath
-from aeorsync.core.schedule import next_ms
+from aeorsync.core.schedule import next_run_ms
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime import bridge, resources
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -275,7 +275,7 @@ def due_schedule_items(
         for item in items
         if item.enabled
         and (item.task_type != "gc" or gc_interval)
-        and next_ms(item.schedule, after_ms) <= now_ms
+        and next_run_ms(item.schedule, after_ms) <= now_ms
     ]
 
 

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from aeorsync.core.schedule import check_schedule, months_before, next_ms
+from aeorsync.core.schedule import check_schedule, months_before, next_run_ms
 from aeorsync.errors import BadRequestError
 
 
@@ -26,7 +26,7 @@ def ms(*when: int) -> int:
 def test_next_run_is_strictly_after_the_given_time(
     expression: str, after: tuple[int, ...], due: tuple[int, ...]
 ) -> None:
-    assert next_ms(check_schedule(expression), ms(*after)) == ms(*due)
+    assert next_run_ms(check_schedule(expression), ms(*after)) == ms(*due)
 
 
 @pytest.mark.parametrize(

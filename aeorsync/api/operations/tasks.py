@@ -10,7 +10,7 @@ from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.core.schedule import next_ms
+from aeorsync.core.schedule import next_run_ms
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime import randomness
 from aeorsync.storage.records.tasks import CronItem, ScheduleStore, Task
@@ -307,5 +307,5 @@ def _to_task_reply(node: Node, task: Task) -> TaskReply:
 
 def _to_cron_reply(node: Node, item: CronItem) -> CronReply:
     is_done = item.enabled and (item.task_type != "gc" or bool(node.gc_interval))
-    next_run_at = next_ms(item.schedule, node.wall.now_ms()) if is_done else None
+    next_run_at = next_run_ms(item.schedule, node.wall.now_ms()) if is_done else None
     return CronReply(**msgspec.structs.asdict(item), next_run_at=next_run_at)
