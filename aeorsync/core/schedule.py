@@ -17,7 +17,7 @@ MAX_EXPRESSION = 128
 _FIELDS = 5
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MONTHS = 12
-_LAST_DAY_OF_ALL = 28
+_SHORTEST_MONTH_DAYS = 28
 
 
 def check_schedule(expression: str) -> str:
@@ -59,6 +59,6 @@ def months_before(now_ms: int, months: int) -> int:
     then = now.replace(
         year=count // _MONTHS,
         month=count % _MONTHS + 1,
-        day=min(now.day, _LAST_DAY_OF_ALL),
+        day=min(now.day, _SHORTEST_MONTH_DAYS),
     )
     return round((then - _EPOCH).total_seconds() * 1000)
