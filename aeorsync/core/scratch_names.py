@@ -53,7 +53,7 @@ def is_temporary_for(path: str, document: str) -> bool:
     return name.startswith(f"{own}.") and _RANDOM_SUFFIX.match(name, len(own)) is not None
 
 
-def is_set_aside(source: str, target: str) -> bool:
+def is_move_to_temporary(source: str, target: str) -> bool:
     """Whether a move only frees the file's name for the content that is being saved."""
     return is_temporary(target) and not is_temporary(source)
 

@@ -82,7 +82,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> Origins:
     renamed = {
         source.path
         for path, source in moved.items()
-        if not scratch_names.is_set_aside(source.path, path)
+        if not scratch_names.is_move_to_temporary(source.path, path)
     }
     directories, ids = _find_directory_origins(root, ledger, plan, renamed)
     sources: dict[str, MoveSource | None] = {**directories, **moved}
@@ -166,7 +166,7 @@ def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) ->
     return fingerprint.inode != upload.fingerprint.inode and any(
         path != upload.path
         and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
-        and not scratch_names.is_set_aside(upload.path, path)
+        and not scratch_names.is_move_to_temporary(upload.path, path)
         for path, duplicate in ledger.find_by_content(before.content, _MAX_DUPLICATES)
     )
 

@@ -48,7 +48,7 @@ def set_aside_file(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key has just moved to a temporary name."""
     gone = _just_removed(draft, path)
     move = None if gone is None else move_records.moved_to(draft, path)
-    return gone if move and scratch_names.is_set_aside(path, move.target) else None
+    return gone if move and scratch_names.is_move_to_temporary(path, move.target) else None
 
 
 def saved_file(
@@ -66,7 +66,7 @@ def saved_file(
     move = move_records.moved_to(draft, target)
     if move is None:
         return there if version.created <= there.updated else None
-    is_aside = scratch_names.is_set_aside(target, move.target)
+    is_aside = scratch_names.is_move_to_temporary(target, move.target)
     return there if is_aside and move.target != source else None
 
 

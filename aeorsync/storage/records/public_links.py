@@ -194,7 +194,7 @@ def _move_of(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> 
 def _is_followed(move: Move) -> bool:
     """Whether a move is a rename, and neither a deletion nor a step of a save."""
     source, target = move.source, move.target
-    if move.is_save or (move.is_file and scratch_names.is_set_aside(source, target)):
+    if move.is_save or (move.is_file and scratch_names.is_move_to_temporary(source, target)):
         return False
     return scratch_names.is_in_trash(source) or not scratch_names.is_in_trash(target)
 
