@@ -46,7 +46,7 @@ def start_time_from_excludes(excludes: Iterable[str]) -> int | None:
     return max(found, default=None)
 
 
-def is_older(entry: Entry, start_ms: int) -> bool:
+def predates_start(entry: Entry, start_ms: int) -> bool:
     """Whether an entry is a file that was last written at or before a start time."""
     last = max(wall_ms(version.stamp) for version in entry.versions)
     return last <= start_ms and not is_tombstone(entry)

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.cluster.repair import run_repair
 from aeorsync.core.hlc import wall_ms
-from aeorsync.core.start_times import is_older
+from aeorsync.core.start_times import predates_start
 from aeorsync.storage.repository import Repository
 from tests.support.cycles import context, cycle, remove
 from tests.support.loops import run
@@ -95,4 +95,4 @@ def test_nodes_agree_on_every_shared_path_after_random_edits(
     cycle(ours, peer, start_time=start)
     for path in (f"/{name}" for name in range(9)):
         here, there = entry_at(ours, path), entry_at(theirs, path)
-        assert here == there or (here is None and there is not None and is_older(there, start))
+        assert here == there or (here is None and there is not None and predates_start(there, start))

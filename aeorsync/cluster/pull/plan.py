@@ -16,7 +16,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import new_versions, visible_versions
 from aeorsync.core.paths import ROOT, parse_key
 from aeorsync.core.replication.knowledge import Knowledge, is_tombstone, knows_all_versions
-from aeorsync.core.start_times import is_older
+from aeorsync.core.start_times import predates_start
 from aeorsync.core.versions import Content, Entry, Kind, Version, parse_entry
 from aeorsync.errors import UNREADABLE, AeorError, BadRequestError, CorruptError
 from aeorsync.runtime.redact import format_tree_key
@@ -181,7 +181,7 @@ def _read_item(
     entry = parse_entry(data)
     ours = view.entry(key)
     start_ms = None if is_system_key(key) else wanted.start_ms
-    if ours is None and start_ms is not None and is_older(entry, start_ms):
+    if ours is None and start_ms is not None and predates_start(entry, start_ms):
         return None
     fresh = new_versions(ours, entry)
     if not fresh or (ours is None and is_tombstone(entry) and knows_all_versions(known, entry)):
