@@ -28,7 +28,7 @@ _INVALID_START_MESSAGE: Final = (
 
 def parse_start(value: str | int, now_ms: int) -> int:
     """Return a start time in milliseconds since the Unix epoch."""
-    at_ms = value if isinstance(value, int) else _read(value)
+    at_ms = value if isinstance(value, int) else _iso_time_to_ms(value)
     if at_ms is None or not 0 <= at_ms <= now_ms:
         raise BadRequestError(_INVALID_START_MESSAGE)
     return at_ms
@@ -42,7 +42,7 @@ def to_glob(at_ms: int) -> str:
 
 def start_time_from_excludes(excludes: Iterable[str]) -> int | None:
     """Return the start time encoded in exclude globs, or None."""
-    found = [_read(one[len(_GLOB) :]) or 0 for one in excludes if one.startswith(_GLOB)]
+    found = [_iso_time_to_ms(one[len(_GLOB) :]) or 0 for one in excludes if one.startswith(_GLOB)]
     return max(found, default=None)
 
 
@@ -52,7 +52,7 @@ def predates_start(entry: Entry, start_ms: int) -> bool:
     return last <= start_ms and not is_tombstone(entry)
 
 
-def _read(text: str) -> int | None:
+def _iso_time_to_ms(text: str) -> int | None:
     """Parse a time to milliseconds since the Unix epoch. None if invalid or without a zone."""
     try:
         at = datetime.fromisoformat(text)
