@@ -48,7 +48,7 @@ from aeorsync.core.addresses import SrvService
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
-from aeorsync.core.suggestions import closest, unknown_name_message
+from aeorsync.core.suggestions import closest_name, unknown_name_message
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.runtime.shared_place import SharedPlace
 from aeorsync.wire.compression import Encoding
@@ -252,7 +252,7 @@ def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) ->
     known = {name.removeprefix(_PREFIX) for name in (*others, *(one.env for one in SETTINGS))}
     for name in sorted(environment):
         word = name.removeprefix(_PREFIX)
-        if name != word and word not in known and (meant := closest(word, known)):
+        if name != word and word not in known and (meant := closest_name(word, known)):
             yield f"unknown variable {name}; did you mean {_PREFIX}{meant}?"
 
 

@@ -9,7 +9,7 @@ def unknown_name_message(kind: str, name: str, known: Iterable[str]) -> str:
     ``kind`` is the kind of name, such as ``field``. Nested names use dots, in ``known`` too.
     """
     names = list(known)
-    close = closest(name, names)
+    close = closest_name(name, names)
     if close is not None:
         hint = f"did you mean {close!r}?"
     else:
@@ -17,7 +17,7 @@ def unknown_name_message(kind: str, name: str, known: Iterable[str]) -> str:
     return f"there is no {kind} {name!r:.80}; {hint}"
 
 
-def closest(name: str, names: Iterable[str]) -> str | None:
+def closest_name(name: str, names: Iterable[str]) -> str | None:
     """Return the known name closest to ``name``: by the whole name, else by its last part."""
     import difflib  # noqa: PLC0415  # slow import, and rarely needed
 

@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.auth.code_words import WORDS
-from aeorsync.core.suggestions import closest
+from aeorsync.core.suggestions import closest_name
 from aeorsync.errors import BadRequestError
 
 _FORM: Final = re.compile(r"\s*([0-9]{1,6})[\s-]+([A-Za-z]{2,20})[\s-]+([A-Za-z]{2,20})\s*")
@@ -37,7 +37,7 @@ class Code(msgspec.Struct, frozen=True):
         words = (found[2].lower(), found[3].lower())
         for word in words:
             if word not in WORDS:
-                meant = closest(word, WORDS)
+                meant = closest_name(word, WORDS)
                 hint = "" if meant is None else f". Did you mean {meant}?"
                 raise BadRequestError(f"{word} is not a valid code word{hint}")
         return cls(int(found[1]), "-".join(words))
