@@ -22,7 +22,7 @@ def closest_name(name: str, names: Iterable[str]) -> str | None:
     import difflib  # noqa: PLC0415  # slow import, and rarely needed
 
     given = name.lower()
-    for whole, part in ((given, str), (given.rpartition(".")[2], _last)):
+    for whole, part in ((given, str), (given.rpartition(".")[2], _last_component)):
         by_part = {part(one).lower(): one for one in names}
         found = difflib.get_close_matches(whole, list(by_part), 1)
         found += [one for one in by_part if len(whole) > 2 and whole in one]  # noqa: PLR2004  # letters
@@ -31,5 +31,5 @@ def closest_name(name: str, names: Iterable[str]) -> str | None:
     return None
 
 
-def _last(name: str) -> str:
+def _last_component(name: str) -> str:
     return name.rpartition(".")[2]
