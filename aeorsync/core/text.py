@@ -5,7 +5,7 @@ from typing import Final
 
 from aeorsync.errors import BadRequestError
 
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     # Before UTF-16, because the mark of UTF-32 begins with that of UTF-16.
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -24,7 +24,7 @@ def decode_text(data: bytes) -> str:
     Raises `BadRequestError` if the file cannot be decoded. The message gives the line and the
     remedy.
     """
-    mark, encoding = next((one for one in _MARKS if data.startswith(one[0])), (b"", "utf-8"))
+    mark, encoding = next((one for one in _BYTE_ORDER_MARKS if data.startswith(one[0])), (b"", "utf-8"))
     body = data[len(mark) :]
     try:
         text = body.decode(encoding)
