@@ -28,13 +28,13 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Trashed, Undeleted
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.core.undeleting import PAUSE_MS
+from aeorsync.core.undeleting import MAX_GAP_MS
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.runtime.clock import exact_time
 from aeorsync.runtime.redact import printable
 
 _HINT_PAUSE_MS: Final = 5_000
-"""Replaces `PAUSE_MS` for a recommended command, which may undo everything that came later."""
+"""Replaces `MAX_GAP_MS` for a recommended command, which may undo everything that came later."""
 _MAX_COMMANDS: Final = 5
 _NO_CONTENT: Final = "no reachable node has the content"
 _TAKEN: Final = "something newer is in its place"
@@ -123,7 +123,7 @@ async def _emptied(client: BaseClient, path: str) -> list[Trashed]:
         return []
     trash = await client.trash(path, None)
     below: dict[str, list[Trashed]] = {
-        top: [] for top in _outermost(_deleted_last(trash, PAUSE_MS))
+        top: [] for top in _outermost(_deleted_last(trash, MAX_GAP_MS))
     }
     for one in trash:
         for top in below.keys() & {one.path, *ancestors(TreePath(one.path))}:
@@ -160,7 +160,7 @@ async def _in_directory(
     trash = await client.trash(path, None)
     async for _ in client.list(path):
         return _NotDeleted(error, _deleted_last(trash, _HINT_PAUSE_MS))
-    deleted = _deleted_last(trash, PAUSE_MS)
+    deleted = _deleted_last(trash, MAX_GAP_MS)
     if not deleted:
         return _NotDeleted(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0

@@ -18,7 +18,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside
 from aeorsync.core.private.layout import KDF, MARKER_CONTENT, MARKER_TYPE, SUFFIX
-from aeorsync.core.undeleting import PAUSE_MS
+from aeorsync.core.undeleting import MAX_GAP_MS
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 
 
@@ -148,7 +148,7 @@ async def _steps_back(client: BaseClient, store: str) -> dict[str, bool]:
     # A commit of very many changes takes more than one millisecond of the node's clock.
     began = times[kdf] - (len(times) >> TICK_BITS)
     wanted = {path for path, at in times.items() if at >= began}
-    if store in wanted and not any(began - PAUSE_MS <= at < began for at in times.values()):
+    if store in wanted and not any(began - MAX_GAP_MS <= at < began for at in times.values()):
         return {store: True}
     mixed = {up for path in (kdf, *times.keys() - wanted) for up in ancestors(TreePath(path))}
     whole = wanted - mixed

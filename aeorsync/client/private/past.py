@@ -47,7 +47,7 @@ from aeorsync.client.private.writing import (
 )
 from aeorsync.client.undeleting import deleted_together
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.core.undeleting import PAUSE_MS  # noqa: F401  # released under this path
+from aeorsync.core.undeleting import MAX_GAP_MS  # noqa: F401  # released under this path
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
