@@ -44,7 +44,7 @@ reported:
 from enum import Enum
 from typing import NamedTuple
 
-from aeorsync.core.versions import NO_BYTES, Kind
+from aeorsync.core.versions import EMPTY_CONTENT_HASH, Kind
 
 
 class Direction(Enum):
@@ -65,7 +65,7 @@ class State(NamedTuple):
 
 
 FOLDER = State(Kind.DIRECTORY)
-_EMPTY_FILE = State(Kind.FILE, NO_BYTES)
+_EMPTY_FILE = State(Kind.FILE, EMPTY_CONTENT_HASH)
 
 
 class Action(Enum):

@@ -50,7 +50,7 @@ MAX_VECTOR = 4096
 MAX_VERSIONS = 4096
 """Maximum concurrent versions in an entry. A client may accumulate 64 on each node."""
 _U64 = 1 << 64
-NO_BYTES = content_hash(b"")
+EMPTY_CONTENT_HASH = content_hash(b"")
 """Content hash of an empty file."""
 
 
@@ -154,7 +154,7 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
         retain. Ordinary directory deletions have no base. Because a purge has a base, those nodes
         retain nothing of the versions that it replaced.
         """
-        return self.deleted and self.kind == Kind.DIRECTORY and self.base == NO_BYTES
+        return self.deleted and self.kind == Kind.DIRECTORY and self.base == EMPTY_CONTENT_HASH
 
     @property
     def rank(self) -> tuple[bool, int, int, int, int]:

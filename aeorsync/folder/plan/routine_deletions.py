@@ -16,7 +16,7 @@ from collections.abc import Collection, Container, Iterable, Mapping
 from functools import cache
 from typing import Final
 
-from aeorsync.core.versions import NO_BYTES
+from aeorsync.core.versions import EMPTY_CONTENT_HASH
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
@@ -49,7 +49,7 @@ def find_moves(
 
     @cache
     def new_path(content: bytes) -> str | None:
-        if content in arriving or content == NO_BYTES:
+        if content in arriving or content == EMPTY_CONTENT_HASH:
             return arriving.get(content)
         copies = (path for path, _ in ledger.find_by_content(content, _MAX_COPIES))
         return next(

@@ -17,7 +17,7 @@ from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
 from aeorsync.core.undeleting import series_start
-from aeorsync.core.versions import NO_BYTES, Content, Entry, Kind, Vector, Version, decode_entry
+from aeorsync.core.versions import EMPTY_CONTENT_HASH, Content, Entry, Kind, Vector, Version, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.storage.changes import identity
 from aeorsync.storage.changes.conditions import (
@@ -515,8 +515,8 @@ def _move_one(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         created = move.target_created if is_same else version.created
         # Without a base, an emptied version would count as a new file and drop out of the
         # conflict.
-        is_emptied = bool(visible.losers) and version.content.hash == NO_BYTES
-        state = state_of(version, base=NO_BYTES if is_emptied else b"", created=created)
+        is_emptied = bool(visible.losers) and version.content.hash == EMPTY_CONTENT_HASH
+        state = state_of(version, base=EMPTY_CONTENT_HASH if is_emptied else b"", created=created)
         draft.write(target, state if saved is None else _with_mode_of(saved, state), context)
     delete_one(draft, source, None)
 

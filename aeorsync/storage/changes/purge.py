@@ -32,7 +32,7 @@ from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.knowledge import Knowledge, is_within
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import Reader
-from aeorsync.core.versions import NO_BYTES, Dot, Entry, Kind, Version, decode_entry
+from aeorsync.core.versions import EMPTY_CONTENT_HASH, Dot, Entry, Kind, Version, decode_entry
 from aeorsync.storage.changes.operations import new_folder
 from aeorsync.storage.commit import arrivals, confirmations
 from aeorsync.storage.commit.draft import Draft
@@ -131,7 +131,7 @@ def purge_late_deletions(draft: Draft, keys: Iterable[bytes]) -> None:
 
 
 def _purged_state(draft: Draft) -> State:
-    return replace(new_folder(draft), deleted=True, base=NO_BYTES)
+    return replace(new_folder(draft), deleted=True, base=EMPTY_CONTENT_HASH)
 
 
 def add_seen_versions(seen: dict[int, int], trace: Trace) -> None:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
-from aeorsync.core.versions import NO_BYTES, Entry, Version, covers, decode_entry
+from aeorsync.core.versions import EMPTY_CONTENT_HASH, Entry, Version, covers, decode_entry
 from aeorsync.storage.commit.arrivals import Arrival, Arrivals
 from aeorsync.storage.commit.given_up import PastVersion, kept_inside, sides_inside
 from aeorsync.storage.commit.past import parse
@@ -135,7 +135,7 @@ def _as_ranked(one: PastVersion, when_ms: int) -> Version:
     if version.updated > when_ms:  # it holds the state of an earlier version
         version = replace(version, stamp=make_stamp(one.written), base=b"")
     # The version was visible, so it must not rank as a new empty file, which loses to content.
-    return replace(version, base=NO_BYTES) if version.content.hash == NO_BYTES else version
+    return replace(version, base=EMPTY_CONTENT_HASH) if version.content.hash == EMPTY_CONTENT_HASH else version
 
 
 def _version_sort_key(one: PastVersion) -> tuple[int, int]:
