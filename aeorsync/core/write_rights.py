@@ -96,7 +96,7 @@ def _permission_layers(table: PolicyTable, node_id: int) -> dict[int, list[TreeP
 def _build_filter(layers: dict[int, list[TreePath]]) -> Filters:
     """Return the filter for all Unicode forms of the folders, or one form if too long."""
     try:
-        return _filter_of(layers, _in_any_form)
+        return _filter_of(layers, _unicode_forms_glob)
     except BadRequestError:
         return _filter_of(layers, str)
 
@@ -114,7 +114,7 @@ def _filter_of(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str])
     return _validate_filters((), (*outside, *closed))
 
 
-def _in_any_form(folder: str) -> str:
+def _unicode_forms_glob(folder: str) -> str:
     """Return a glob of a folder, with each name in any of its Unicode forms."""
     names = map(unicode_forms, folder.split("/"))
     return "/".join(_one_of(forms) if len(forms) > 1 else forms[0] for forms in names)
