@@ -64,7 +64,7 @@ def intersect_filters(one: Filters, other: Filters) -> Filters:
     if ours and theirs and ours != theirs:
         if any(text.startswith("!") for text in ours):
             return NOTHING
-        excluded = (*excluded, _none_of(ours))
+        excluded = (*excluded, _glob_matching_none(ours))
         ours = ()
     try:
         return _validate_filters(theirs or ours, excluded)
@@ -108,9 +108,9 @@ def _filter_of(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str])
     )
     outside: tuple[str, ...] = ()
     if 0 in layers:
-        outside = (_none_of(opened),) if opened else ("/**",)
+        outside = (_glob_matching_none(opened),) if opened else ("/**",)
     if reopened:
-        return _validate_filters((_none_of(closed), *reopened), (*outside, *closed_again))
+        return _validate_filters((_glob_matching_none(closed), *reopened), (*outside, *closed_again))
     return _validate_filters((), (*outside, *closed))
 
 
@@ -125,7 +125,7 @@ def _subtree_glob(folder: str) -> str:
     return "/**" if folder == ROOT else f"{folder}{{,/**}}"
 
 
-def _none_of(globs: Iterable[str]) -> str:
+def _glob_matching_none(globs: Iterable[str]) -> str:
     return "!" + _one_of(globs)
 
 
