@@ -117,7 +117,7 @@ def _filter_of(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str])
 def _unicode_forms_glob(folder: str) -> str:
     """Return a glob of a folder, with each name in any of its Unicode forms."""
     names = map(unicode_forms, folder.split("/"))
-    return "/".join(_one_of(forms) if len(forms) > 1 else forms[0] for forms in names)
+    return "/".join(_glob_matching_any(forms) if len(forms) > 1 else forms[0] for forms in names)
 
 
 def _subtree_glob(folder: str) -> str:
@@ -126,10 +126,10 @@ def _subtree_glob(folder: str) -> str:
 
 
 def _glob_matching_none(globs: Iterable[str]) -> str:
-    return "!" + _one_of(globs)
+    return "!" + _glob_matching_any(globs)
 
 
-def _one_of(globs: Iterable[str]) -> str:
+def _glob_matching_any(globs: Iterable[str]) -> str:
     return "{" + ",".join(map(_without_commas, globs)) + "}"
 
 
