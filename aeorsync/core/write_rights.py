@@ -130,10 +130,10 @@ def _glob_matching_none(globs: Iterable[str]) -> str:
 
 
 def _glob_matching_any(globs: Iterable[str]) -> str:
-    return "{" + ",".join(map(_without_commas, globs)) + "}"
+    return "{" + ",".join(map(_escape_commas, globs)) + "}"
 
 
-def _without_commas(glob: str) -> str:
+def _escape_commas(glob: str) -> str:
     """Return a glob that means the same inside braces."""
     found, depth, at = "", 0, 0
     while at < len(glob):
