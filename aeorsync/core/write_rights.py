@@ -96,12 +96,12 @@ def _permission_layers(table: PolicyTable, node_id: int) -> dict[int, list[TreeP
 def _build_filter(layers: dict[int, list[TreePath]]) -> Filters:
     """Return the filter for all Unicode forms of the folders, or one form if too long."""
     try:
-        return _filter_of(layers, _unicode_forms_glob)
+        return _filter_from_layers(layers, _unicode_forms_glob)
     except BadRequestError:
-        return _filter_of(layers, str)
+        return _filter_from_layers(layers, str)
 
 
-def _filter_of(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str]) -> Filters:
+def _filter_from_layers(layers: dict[int, list[TreePath]], to_glob: Callable[[str], str]) -> Filters:
     opened, closed, reopened, closed_again = (
         [_subtree_glob(to_glob(folder)) for folder in layers.get(layer, ())]
         for layer in (_OPEN, _CLOSED, _REOPENED, _CLOSED_AGAIN)
