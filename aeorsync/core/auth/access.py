@@ -42,7 +42,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 
 LETTERS = "crudlify"
 MAX_RULES = 100
-_SLOW = 256
+_SLOW_WEIGHT = 256
 """Rule weight above which checking a path takes several times as long as listing it."""
 _MATCH = 16
 """Base cost of matching a path against a glob. See `Glob.weight`."""
@@ -289,7 +289,7 @@ class Access:
     @property
     def is_slow_to_check(self) -> bool:
         """Whether the rules are expensive enough to make even a short listing slow."""
-        return sum(rule.weight for rules in self.layers for rule in rules.rules) > _SLOW
+        return sum(rule.weight for rules in self.layers for rule in rules.rules) > _SLOW_WEIGHT
 
     def with_cache(self) -> "Access":
         """Return a copy for one request that evaluates the rules only once for each path."""
