@@ -44,7 +44,7 @@ LETTERS = "crudlify"
 MAX_RULES = 100
 _SLOW_WEIGHT = 256
 """Rule weight above which checking a path takes several times as long as listing it."""
-_MATCH = 16
+_BASE_MATCH_COST = 16
 """Base cost of matching a path against a glob. See `Glob.weight`."""
 _MAX_STORES = 8
 """Maximum ``.private`` names in an allowed path. Each costs one pass over the rules."""
@@ -118,7 +118,7 @@ class _Rule:
     def weight(self) -> int:
         """The relative cost of `matches`."""
         is_plain = self.glob.text in {_ALL, self.target, f"{self.target}/{_ALL}"}
-        return 0 if is_plain else _MATCH + self.glob.weight
+        return 0 if is_plain else _BASE_MATCH_COST + self.glob.weight
 
     def allows_descendant_of(self, nfc_path: str) -> bool:
         """Whether an NFC path is an ancestor of a path that the rule allows."""
