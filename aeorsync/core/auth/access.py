@@ -65,7 +65,7 @@ class Op(Enum):
     CONFIGURE = "y"
 
 
-_SEEING = frozenset({Op.READ, Op.LIST})
+_READ_OPS = frozenset({Op.READ, Op.LIST})
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +182,7 @@ class Rules:
         if path in self.private_roots:
             # `/diary/**` shows the marker file, as it would show a directory.
             inside = (one.flags for one in self._rules_before(rule) if one.names_path(path))
-            return flags | (next(inside, flags) & _SEEING)
+            return flags | (next(inside, flags) & _READ_OPS)
         # A store that a caller creates inside another store must not escape the outer store's
         # rules.
         for number, (root, rest) in enumerate(enclosing_stores(path)):
