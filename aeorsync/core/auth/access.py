@@ -49,7 +49,7 @@ _BASE_MATCH_COST = 16
 _MAX_STORES = 8
 """Maximum ``.private`` names in an allowed path. Each costs one pass over the rules."""
 _ALL = "**"
-_READING = "-r--l---"
+_READ_ONLY_FLAGS = "-r--l---"
 
 
 class Op(Enum):
@@ -278,7 +278,7 @@ class Access:
         peer connection, a glob for a private folder does not apply to its store.
         """
         pairs = [(glob, "-" * len(LETTERS)) for glob in excluded]
-        pairs += [(glob, _READING) for glob in included or (_ALL,)]
+        pairs += [(glob, _READ_ONLY_FLAGS) for glob in included or (_ALL,)]
         return cls((Rules(tuple(_Rule.parse(*pair) for pair in pairs), covers_stores=False),))
 
     @property
