@@ -26,7 +26,7 @@ from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
 from aeorsync.core.addresses import expand_address, parse_address, replace_host, shorten_address
 from aeorsync.core.auth import delegation, tokens
-from aeorsync.core.auth.access import Op, rules_inside
+from aeorsync.core.auth.access import Op, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.authorities import authority_of
 from aeorsync.core.auth.codes import Code
@@ -327,7 +327,7 @@ def _guest_key_rules(terms: InvitationTerms) -> tuple[KeyRule, ...]:
     flags = _WRITE_FLAGS if terms.may_write else _READ_FLAGS
     if terms.path == paths.ROOT:
         return (KeyRule("**", flags),)
-    (folder, _), (inside, _) = rules_inside(paths.to_names(terms.path), flags)
+    (folder, _), (inside, _) = subtree_rules(paths.to_names(terms.path), flags)
     return (KeyRule(inside, flags), KeyRule(folder, _READ_FLAGS), KeyRule("**", _NO_FLAGS))
 
 

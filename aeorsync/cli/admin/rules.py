@@ -18,7 +18,7 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import require_path
 from aeorsync.cli.node_call import CommandError
 from aeorsync.config.settings import Exit, TargetNode
-from aeorsync.core.auth.access import rules_inside
+from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
 
@@ -67,7 +67,7 @@ class AccessOptions:
         ]
         # The sort is stable, so for equal paths the stricter option comes first.
         for names, flags in sorted(path_rules, key=lambda one: -len(one[0])):
-            api_rules += [{glob: permitted} for glob, permitted in rules_inside(names, flags)]
+            api_rules += [{glob: permitted} for glob, permitted in subtree_rules(names, flags)]
         return api_rules
 
 

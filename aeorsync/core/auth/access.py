@@ -401,7 +401,7 @@ def format_flags(ops: Collection[Op]) -> str:
     return "".join(op.value if op in ops else "-" for op in Op)
 
 
-def rules_inside(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
+def subtree_rules(names: Iterable[str], flags: str) -> list[tuple[str, str]]:
     """Return the rules for a file or folder and all its contents.
 
     ``names`` are the components of its path.

@@ -22,7 +22,7 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync.core import paths
-from aeorsync.core.auth.access import rules_inside
+from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import TreePath
 
 SECRET: Final = re.compile(r"[0-9A-Za-z]{22}\Z")
@@ -69,7 +69,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     def rules(self) -> tuple[tuple[str, str], ...]:
         """The rules of the key: globs and flags."""
         names = paths.to_names(TreePath(self.path))
-        rules = rules_inside(names, _UPLOAD_FLAGS if self.hand_in else _VIEW_FLAGS)
+        rules = subtree_rules(names, _UPLOAD_FLAGS if self.hand_in else _VIEW_FLAGS)
         # An upload link may create entries in the folder, but not the folder itself.
         return tuple(rules[-1:] if self.hand_in else rules)
 

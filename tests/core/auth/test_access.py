@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op, rules_inside
+from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op, subtree_rules
 from aeorsync.core.globs import Glob
 from aeorsync.errors import BadRequestError
 
@@ -36,7 +36,7 @@ def test_ancestors_of_allowed_paths_can_be_listed(path: str, *, open_: bool) -> 
 
 
 def test_ancestors_with_escaped_names_can_be_entered() -> None:
-    mine = access(*rules_inside(["Photos [2020]", "June!", "best"], "-r--l---"))
+    mine = access(*subtree_rules(["Photos [2020]", "June!", "best"], "-r--l---"))
     ways = ("/Photos [2020]", "/Photos [2020]/June!", "/Photos [2020]/July", "/Photos 2")
     assert list(map(mine.may_list, ways)) == [True, True, False, False]
 
