@@ -224,7 +224,7 @@ class Authenticator:
         except UnauthorizedError:
             self.node.count_failed_login(scope)
             raise
-        return replace(caller, secret=api_keys.secret_of(text))
+        return replace(caller, secret=api_keys.derive_holder_secret(text))
 
     async def _require_valid_key(
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None]

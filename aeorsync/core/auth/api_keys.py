@@ -78,7 +78,7 @@ def digest(text: str) -> bytes:
     return blake3(text.encode(), derive_key_context=_CONTEXT).digest()
 
 
-def secret_of(text: str) -> bytes:
+def derive_holder_secret(text: str) -> bytes:
     """Derive 32 bytes that only the key's holder can compute. They are never stored."""
     return blake3(text.encode(), derive_key_context=_HOLDER_CONTEXT).digest()
 
