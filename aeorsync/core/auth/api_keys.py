@@ -179,7 +179,7 @@ def read_record(kind: type[T], body: bytes, what: str) -> T:
         raise BadRequestError(f"{what} cannot be read.") from error
 
 
-def join_records(versions: Sequence[KeyRecord]) -> KeyRecord:
+def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
     """Merge versions of a key record that several nodes changed concurrently.
 
     ``versions`` begins with the winner. The restrictions of every version stay in force: a

@@ -31,7 +31,7 @@ from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_store
 
 KEY_SCHEMA = RecordSchema(
-    "api-keys", KeyRecord.from_json, api_keys.join_records, api_keys.MAX_RECORD
+    "api-keys", KeyRecord.from_json, api_keys.merge_records, api_keys.MAX_RECORD
 )
 KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000

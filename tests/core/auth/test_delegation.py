@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.core.auth import delegation
 from aeorsync.core.auth.access import Op
-from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, join_records
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, merge_records
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.errors import BadRequestError, DeniedError
@@ -75,7 +75,7 @@ def test_merged_key_record_allows_no_more_than_either_version(seed: int) -> None
             )
             for _ in range(count)
         ]
-        joined = join_records(records)
+        joined = merge_records(records)
         assert joined.is_revoked == any(record.is_revoked for record in records)
         assert all(joined.expires_at <= record.expires_at for record in records)
         assert opened(joined) <= set.intersection(*map(opened, records))
