@@ -213,7 +213,7 @@ def read_rules(requested: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
     """Validate and return the rules of a request, in order."""
     if len(requested) > MAX_RULES:
         raise BadRequestError(f"there are more than {MAX_RULES} rules")
-    rules = tuple(_read(number, rule) for number, rule in enumerate(requested, 1))
+    rules = tuple(_read_rule(number, rule) for number, rule in enumerate(requested, 1))
     try:
         check_match_cost(Glob.parse(rule.glob) for rule in rules)
     except BadRequestError as error:
@@ -221,7 +221,7 @@ def read_rules(requested: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
     return rules
 
 
-def _read(number: int, requested: Mapping[str, str]) -> KeyRule:
+def _read_rule(number: int, requested: Mapping[str, str]) -> KeyRule:
     if set(requested) == _LISTED:
         rule = KeyRule(requested["glob"], requested["permitted"])
     elif len(requested) == 1:
