@@ -205,7 +205,7 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
     )
 
 
-_LISTED = frozenset({"glob", "permitted"})
+_LISTED_FORM_KEYS = frozenset({"glob", "permitted"})
 _MAX_SHOWN = 100
 
 
@@ -222,7 +222,7 @@ def read_rules(requested: Sequence[Mapping[str, str]]) -> tuple[KeyRule, ...]:
 
 
 def _read_rule(number: int, requested: Mapping[str, str]) -> KeyRule:
-    if set(requested) == _LISTED:
+    if set(requested) == _LISTED_FORM_KEYS:
         rule = KeyRule(requested["glob"], requested["permitted"])
     elif len(requested) == 1:
         rule = KeyRule(*next(iter(requested.items())))
