@@ -37,7 +37,7 @@ PREFIX = "aeor_k_"
 SECRET_SIZE = 32  # bytes
 MAX_RECORD = 1 << 20  # bytes of JSON
 
-_FORM = re.compile(r"aeor_k_([0-9a-f]{16})_[0-9a-f]{64}\Z")
+_KEY_PATTERN = re.compile(r"aeor_k_([0-9a-f]{16})_[0-9a-f]{64}\Z")
 _CONTEXT = "aeorsync 2025 api key digest v1"
 _HOLDER_CONTEXT = "aeorsync 2026 api key secret v1"
 
@@ -57,7 +57,7 @@ class ApiKey(msgspec.Struct, frozen=True):
 
         A malformed key raises the same `invalid_key_error` as any other bad key.
         """
-        if not (form := _FORM.match(text)):
+        if not (form := _KEY_PATTERN.match(text)):
             raise invalid_key_error()
         return cls(id_prefix=form[1], text=text)
 
