@@ -39,7 +39,7 @@ from aeorsync.cluster.peers.records import LinkRecord, changed_fields, parse_pee
 from aeorsync.config.settings import Settings
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth import tokens
-from aeorsync.core.auth.authorities import authority_of
+from aeorsync.core.auth.authorities import get_cluster_ca
 from aeorsync.core.auth.fingerprints import parse_fingerprint
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (
@@ -217,7 +217,7 @@ class Joiner:
             key=tokens.mint(self.data.key, ROOT, issued=now, expires=now + _JOIN_TOKEN_LIFETIME_S),
             merge=request.merge or is_host,
             verify_tls=request.verify_tls,
-            fingerprint=authority_of(self.data.key).fingerprint if self.settings.tls else None,
+            fingerprint=get_cluster_ca(self.data.key).fingerprint if self.settings.tls else None,
             start_time=terms.start_time,
             direction=terms.direction and reverse_direction(terms.direction),
         )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.config.settings import Settings
-from aeorsync.core.auth.authorities import authority_of
+from aeorsync.core.auth.authorities import get_cluster_ca
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RevokedError
@@ -47,7 +47,7 @@ class NodeTls:
         self._roster = roster
         if self._context is None or not self._settings.tls:
             return
-        authority = await bridge.run(authority_of, self._key)
+        authority = await bridge.run(get_cluster_ca, self._key)
 
         def called() -> Iterator[str]:
             yield from own_host_names(self._settings, port)
@@ -82,7 +82,7 @@ class NodeTls:
         """The fingerprint of the cluster's CA, if that signed this node's certificate."""
         if not self._settings.tls:
             return None
-        return authority_of(self._key).fingerprint
+        return get_cluster_ca(self._key).fingerprint
 
     async def renew_periodically(self) -> None:
         """Renew the certificate of this node whenever that is due; runs until cancelled."""
@@ -97,7 +97,7 @@ class NodeTls:
     def _trust(self) -> MemberTrust:
         given = self._settings.cluster_ca
         others = system_trust() if given is None else load_trust(given)
-        return MemberTrust(authority_of(self._key).certificate, others, self._reject_revoked)
+        return MemberTrust(get_cluster_ca(self._key).certificate, others, self._reject_revoked)
 
     def _reject_revoked(self, serial: int) -> None:
         if self._roster is not None:

@@ -14,7 +14,7 @@ from typing import Any, Self
 
 import httpx
 
-from aeorsync.core.auth.authorities import authority_of
+from aeorsync.core.auth.authorities import get_cluster_ca
 from aeorsync.remote.trust import trust_cluster
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.clock import SKEW
@@ -90,7 +90,7 @@ class NodeProcess:
         self.fingerprint: str | None = facts.get("fingerprint")
         if self.fingerprint:
             key = DataFolder(self.data).kept_key()
-            self.trust = trust_cluster(authority_of(key).certificate)
+            self.trust = trust_cluster(get_cluster_ca(key).certificate)
 
     @property
     def url(self) -> str:

@@ -28,7 +28,7 @@ from aeorsync.core.addresses import expand_address, parse_address, replace_host,
 from aeorsync.core.auth import delegation, tokens
 from aeorsync.core.auth.access import Op, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
-from aeorsync.core.auth.authorities import authority_of
+from aeorsync.core.auth.authorities import get_cluster_ca
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (
@@ -216,7 +216,7 @@ async def redeem_invitation(call: Call) -> Json[TakeReply]:
         path=found.terms.path,
         may_write=may_write,
         cluster=node.cluster,
-        authority=(await bridge.run(authority_of, node.signing_key)).certificate,
+        authority=(await bridge.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
     )
     return json_response(TakeReply(secret.seal(msgspec.json.encode(welcome))), headers=NO_STORE)

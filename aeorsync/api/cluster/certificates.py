@@ -12,7 +12,7 @@ from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
-from aeorsync.core.auth.authorities import authority_of
+from aeorsync.core.auth.authorities import get_cluster_ca
 from aeorsync.core.auth.serials import Serial, format_serial
 from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.remote.ca_bootstrap import CA_CERTIFICATE_PATH
@@ -60,7 +60,7 @@ class CertificatesReply(ListReply, frozen=True):
 @routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(MEDIA,))
 async def show_authority(call: Call) -> Response:
     """Download the cluster's CA certificate, for clients to trust."""
-    authority = await bridge.run(authority_of, call.node.signing_key)
+    authority = await bridge.run(get_cluster_ca, call.node.signing_key)
     return Response(authority.certificate, media_type=MEDIA)
 
 
@@ -71,7 +71,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     known = {node.member.node_id, *await node.member.roster.present()}
     names = await bridge.run(node.member.names)
     reply = CertificatesReply(
-        fingerprint=(await bridge.run(authority_of, node.signing_key)).fingerprint,
+        fingerprint=(await bridge.run(get_cluster_ca, node.signing_key)).fingerprint,
         items=[_state(node, one, names.get(one)) for one in sorted(known)],
     )
     return list_response(call, reply, lambda one: one.node_id)
