@@ -35,7 +35,7 @@ from aeorsync.errors import BadRequestError
 
 KEY_SIZE: Final = 32
 """Secret bytes from which the key of a node's certificate is made."""
-LIFE: Final = timedelta(days=365)
+VALIDITY: Final = timedelta(days=365)
 """The validity period of a certificate."""
 BACKDATED: Final = timedelta(days=30)
 """How long before signing a certificate becomes valid, to tolerate clock skew."""
@@ -160,7 +160,7 @@ class CertificateAuthority:
         begins = max(now, _LAUNCH).replace(microsecond=0) - BACKDATED
         draft = (
             _certificate_builder(
-                x509.Name([who]), self._name, key.public_key(), begins, begins + LIFE
+                x509.Name([who]), self._name, key.public_key(), begins, begins + VALIDITY
             )
             .serial_number(int(serial))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
