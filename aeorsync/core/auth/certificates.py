@@ -40,7 +40,7 @@ VALIDITY: Final = timedelta(days=365)
 BACKDATED: Final = timedelta(days=30)
 """How long before signing a certificate becomes valid, to tolerate clock skew."""
 _CA_VALID_FROM: Final = datetime(2026, 1, 1, tzinfo=UTC)
-_UNTIL: Final = datetime(2076, 1, 1, tzinfo=UTC)
+_CA_VALID_UNTIL: Final = datetime(2076, 1, 1, tzinfo=UTC)
 _LAUNCH: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
 _ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 """Number of keys on P-256."""
@@ -86,7 +86,7 @@ class CertificateAuthority:
             ]
         )
         draft = (
-            _certificate_builder(self._name, self._name, self._key.public_key(), _CA_VALID_FROM, _UNTIL)
+            _certificate_builder(self._name, self._name, self._key.public_key(), _CA_VALID_FROM, _CA_VALID_UNTIL)
             .serial_number(1)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_make_key_usage(signs_certificates=True), critical=True)
