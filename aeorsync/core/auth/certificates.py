@@ -41,7 +41,7 @@ BACKDATED: Final = timedelta(days=30)
 """How long before signing a certificate becomes valid, to tolerate clock skew."""
 _CA_VALID_FROM: Final = datetime(2026, 1, 1, tzinfo=UTC)
 _CA_VALID_UNTIL: Final = datetime(2076, 1, 1, tzinfo=UTC)
-_LAUNCH: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
+_EARLIEST_TIME: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
 _ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 """Number of keys on P-256."""
 _MAX_NAMES: Final = 100
@@ -66,7 +66,7 @@ class NodeCertificate:
     def needs_renewal(self, now: datetime) -> bool:
         """Whether at most a third of the lifetime remains, or the dates are wrong."""
         rest = (self.valid_until - self.valid_from) / 3
-        return not self.valid_from <= max(now, _LAUNCH) <= self.valid_until - rest
+        return not self.valid_from <= max(now, _EARLIEST_TIME) <= self.valid_until - rest
 
 
 class CertificateAuthority:
@@ -157,7 +157,7 @@ class CertificateAuthority:
         now: datetime,
     ) -> NodeCertificate:
         who = x509.NameAttribute(NameOID.COMMON_NAME, f"node {serial.node_id}")
-        begins = max(now, _LAUNCH).replace(microsecond=0) - BACKDATED
+        begins = max(now, _EARLIEST_TIME).replace(microsecond=0) - BACKDATED
         draft = (
             _certificate_builder(
                 x509.Name([who]), self._name, key.public_key(), begins, begins + VALIDITY
@@ -192,7 +192,7 @@ class CertificateAuthority:
 
 
 def _clamped_epoch_seconds(now: datetime) -> int:
-    return int(max(now, _LAUNCH).timestamp())
+    return int(max(now, _EARLIEST_TIME).timestamp())
 
 
 def _key(secret: bytes) -> ec.EllipticCurvePrivateKey:
