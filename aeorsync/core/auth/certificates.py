@@ -42,7 +42,7 @@ BACKDATED: Final = timedelta(days=30)
 _CA_VALID_FROM: Final = datetime(2026, 1, 1, tzinfo=UTC)
 _CA_VALID_UNTIL: Final = datetime(2076, 1, 1, tzinfo=UTC)
 _EARLIEST_TIME: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
-_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+_CURVE_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 """Number of keys on P-256."""
 _MAX_NAMES: Final = 100
 _DAY_S: Final = 86_400
@@ -196,7 +196,7 @@ def _clamped_epoch_seconds(now: datetime) -> int:
 
 
 def _key(secret: bytes) -> ec.EllipticCurvePrivateKey:
-    number = int.from_bytes(secret) % (_ORDER - 1) + 1
+    number = int.from_bytes(secret) % (_CURVE_ORDER - 1) + 1
     return ec.derive_private_key(number, ec.SECP256R1())
 
 
