@@ -78,7 +78,7 @@ class CertificateAuthority:
         Raises `BadRequestError` if the installed OpenSSL cannot sign deterministically.
         """
         context = "aeorsync 2026 certificate authority"
-        self._key = _key(blake3(key.seed, derive_key_context=context).digest(48))
+        self._key = _derive_private_key(blake3(key.seed, derive_key_context=context).digest(48))
         self._name = x509.Name(
             [
                 x509.NameAttribute(NameOID.ORGANIZATION_NAME, ORGANIZATION),
@@ -113,7 +113,7 @@ class CertificateAuthority:
         """
         at = _clamped_epoch_seconds(now)
         return self._issue_certificate(
-            _key(secret), Serial(node_id, max(at, revoked_until + 1), at), names, now
+            _derive_private_key(secret), Serial(node_id, max(at, revoked_until + 1), at), names, now
         )
 
     def renew(
@@ -195,7 +195,7 @@ def _clamped_epoch_seconds(now: datetime) -> int:
     return int(max(now, _EARLIEST_TIME).timestamp())
 
 
-def _key(secret: bytes) -> ec.EllipticCurvePrivateKey:
+def _derive_private_key(secret: bytes) -> ec.EllipticCurvePrivateKey:
     number = int.from_bytes(secret) % (_CURVE_ORDER - 1) + 1
     return ec.derive_private_key(number, ec.SECP256R1())
 
