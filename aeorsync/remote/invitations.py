@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
+from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import Code
 from aeorsync.errors import (
     UNREADABLE,
@@ -77,8 +77,8 @@ def _rejection_message(address: str, tries: int) -> str:
 
 
 async def _redeem(connection: Connection, code: Code, guest: Guest) -> Welcome:
-    def start_exchange() -> Exchange:
-        return Exchange(code, is_host=False, random=randomness.token_bytes)
+    def start_exchange() -> KeyExchange:
+        return KeyExchange(code, is_host=False, random=randomness.token_bytes)
 
     prefix = f"/invitations/{code.number}"
     ours = await bridge.run(start_exchange)

@@ -16,7 +16,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
+from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import Code, draw_words
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
@@ -86,7 +86,7 @@ class Invitation:
             raise _code_ended_error()
 
         def agree_on_secret() -> tuple[SharedSecret, bytes]:
-            ours = Exchange(self.code, is_host=True, random=randomness.token_bytes)
+            ours = KeyExchange(self.code, is_host=True, random=randomness.token_bytes)
             return ours.derive_secret(message), ours.message
 
         secret, reply = await bridge.run(agree_on_secret)

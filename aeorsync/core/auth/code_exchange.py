@@ -46,7 +46,7 @@ class SharedSecret:
             return None
 
 
-class Exchange:
+class KeyExchange:
     """One side of an exchange; it is used once."""
 
     def __init__(self, code: Code, *, is_host: bool, random: Randomness) -> None:

@@ -18,7 +18,7 @@ from aeorsync.api.state.invitations import (
     RETRY_WINDOW_S,
 )
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.code_exchange import Exchange, SharedSecret
+from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import Code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import bridge
@@ -46,7 +46,7 @@ class Guest:
     def __init__(self, call: Browser, text: str) -> None:
         code = Code.parse(text)
         self.call, self.place = call, f"/invitations/{code.number}"
-        ours = Exchange(code, is_host=False, random=os.urandom)
+        ours = KeyExchange(code, is_host=False, random=os.urandom)
         greeting = {"message": base64.b64encode(ours.message).decode()}
         self.hello = call("POST", f"{self.place}/hello", json=greeting, token="")
         if self.hello.status_code == 200:

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from aeorsync.core.auth.code_exchange import MESSAGE_SIZE, Exchange, SharedSecret
+from aeorsync.core.auth.code_exchange import MESSAGE_SIZE, KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import Code
 from aeorsync.errors import BadRequestError
 
@@ -12,8 +12,8 @@ CODE = Code(7, "river-lamp")
 
 
 def exchanged(ours: Code, theirs: Code) -> tuple[SharedSecret, SharedSecret]:
-    host = Exchange(ours, is_host=True, random=os.urandom)
-    guest = Exchange(theirs, is_host=False, random=os.urandom)
+    host = KeyExchange(ours, is_host=True, random=os.urandom)
+    guest = KeyExchange(theirs, is_host=False, random=os.urandom)
     messages = guest.message, host.message
     return host.derive_secret(messages[0]), guest.derive_secret(messages[1])
 
@@ -34,8 +34,8 @@ def test_decryption_fails_with_a_different_code(other: Code) -> None:
 
 
 def test_invalid_exchange_message_is_rejected() -> None:
-    mine = Exchange(CODE, is_host=True, random=os.urandom).message
+    mine = KeyExchange(CODE, is_host=True, random=os.urandom).message
     for message in (b"", b"A" * 32, b"A" + bytes(32), b"A" + b"\xff" * 32, b"X" * 33, mine):
         with pytest.raises(BadRequestError):
-            Exchange(CODE, is_host=True, random=os.urandom).derive_secret(message)
+            KeyExchange(CODE, is_host=True, random=os.urandom).derive_secret(message)
     assert len(mine) == MESSAGE_SIZE
